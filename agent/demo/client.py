@@ -32,11 +32,31 @@ async def fetch_status(address: str) -> StatusDocument | None:
     return None
 
 
+async def member_errors(api: Mapping[str, str]) -> dict[str, str]:
+    """Return the error that each agent reports for its own member."""
+    statuses = {name: await fetch_status(address) for name, address in api.items()}
+    return {
+        name: f"{name} reports: {member.last_error or member.problem}"
+        for name, status in statuses.items()
+        for group in (() if status is None else status.groups)
+        for member in group.members
+        if member.name == name and (member.last_error or member.state.value in ("unknown", "down"))
+    }
+
+
+async def describe_group(api: Mapping[str, str]) -> str:
+    """Return what the group is waiting for, in the words of its agents."""
+    statuses = {name: await fetch_status(address) for name, address in api.items()}
+    silent = [f"The agent of {name} does not respond at {api[name]}" for name, status in statuses.items() if status is None]
+    states = [f"{name} reports: {group.sentence}" for name, status in statuses.items() if status is not None for group in status.groups]
+    return next(iter((*(await member_errors(api)).values(), *silent, *states)), "No agent has loaded the group")
+
+
 async def wait_for_group(api: Mapping[str, str], timeout_s: float) -> str:
     """Wait until the group has a leader and all other members stream from it, and return the leader's name. Raises NotReady."""
     leader = await _poll(api, timeout_s, _leader_if_ready)
     if leader is None:
-        raise NotReady(f"the group did not start within {timeout_s:.0f} s; see the agent logs above")
+        raise NotReady(f"the group did not start within {timeout_s:.0f} s")
     return leader
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
 import os
 import shutil
 import signal
@@ -21,9 +22,11 @@ import yaml
 from agent.demo.supervisor import Program, Supervisor
 from agent.demo.throwaway_postgres import OS_USER, PASSWORDS, PostgresServer, chown_to_os_user, free_port
 from agent.toolkit.errors import QuorateError
+from agent.toolkit.files import is_locked
 
 GROUP = "main"
 MEMBERS = ("pg1", "pg2", "pg3")
+MAX_EXITS = 2
 
 Progress = Callable[[str], None]
 
@@ -164,14 +167,17 @@ class Cluster:
         credentials = f"user=plain password={PASSWORDS['plain']} dbname=postgres"
         return f"host={hosts} port={ports} {credentials} connect_timeout=2 target_session_attrs=read-write"
 
-    def log_tails(self) -> str:
-        """Return the last lines of each agent's log, to diagnose a failure before the logs are deleted with the directory."""
-        lines = []
-        for name in MEMBERS:
-            log = self.directory / f"{name}.agent.log"
-            if log.exists():
-                lines += [f"{name}: {line[:300]}" for line in log.read_text(encoding="utf-8", errors="replace").splitlines()[-4:]]
-        return "\n".join(lines)
+    def crash_reason(self) -> str:
+        """Return why an agent or a watchdog keeps exiting, from the last line of its log, or "" if none does."""
+        for program in self.supervisor.programs.values():
+            if program.restarts >= MAX_EXITS and not self._has_other_watchdog(program):
+                return f"The {program.name} keeps exiting ({_message_of(program.last_line) or 'it printed nothing'})"
+        return ""
+
+    def _has_other_watchdog(self, program: Program) -> bool:
+        """Return whether this is a watchdog that exits because its agent was quicker to start one."""
+        kind, name = program.name.split()
+        return kind == "watchdog" and is_locked(self.directory / "state" / name / "watchdog.lock")
 
     async def close_uninterruptibly(self) -> None:
         """Run `close` to completion even if the caller is cancelled, so that a second Ctrl-C leaves nothing behind."""
@@ -202,3 +208,12 @@ class Cluster:
                 pid = int(lock.read_text(encoding="ascii").split()[0])
                 if str(self.directory).encode() in Path(f"/proc/{pid}/cmdline").read_bytes():
                     os.kill(pid, signal.SIGKILL)
+
+
+def _message_of(line: str) -> str:
+    """Return the text of a log record, or the line itself if it is not one."""
+    try:
+        record = json.loads(line)
+        return str(record.get("reason") or record.get("sentence") or record["event"])
+    except (ValueError, AttributeError, KeyError):
+        return line

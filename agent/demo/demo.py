@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import os
 import shlex
 import signal
 import sys
@@ -29,6 +30,8 @@ from agent.toolkit.text import without_controls
 from agent.toolkit.waiting import cancel_and_wait
 
 READY_TIMEOUT_S = 120.0
+ERROR_POLL_S = 1.0
+LASTING_ERROR_S = 15.0
 WARM_UP_S = 2.0
 FAILOVER_TIMEOUT_S = 60.0
 REJOIN_TIMEOUT_S = 60.0
@@ -83,21 +86,37 @@ def bin_dir_for(requested: Path | None) -> Path:
 
 async def demo(pg_bin: Path | None, *, watch: bool, output: str) -> DemoResult:
     """Run the demo once, and clean up whatever the outcome."""
-    cluster = Cluster(bin_dir_for(pg_bin), lambda line: print_progress(f"… {line}"))
     try:
-        return await _run(cluster, watch=watch, output=output)
-    except QuorateError:
-        print_progress(cluster.log_tails())
-        raise
+        cluster = Cluster(bin_dir_for(pg_bin), lambda line: print_progress(f"… {line}"))
+        try:
+            return await _run(cluster, watch=watch, output=output)
+        except (DemoFailed, client.NotReady) as error:
+            raise DemoFailed(f"{error}. {cluster.crash_reason() or await client.describe_group(cluster.api)}") from None
+        finally:
+            await cluster.close_uninterruptibly()
+    except OSError as error:
+        raise DemoFailed(f"the demo cannot use {error.filename or 'this machine'}: {error.strerror or error}") from None
+
+
+async def _wait_for_start(cluster: Cluster) -> str:
+    """Return the leader once the group is ready. Raise DemoFailed as soon as a program keeps exiting, or a member's error lasts."""
+    starting = asyncio.create_task(client.wait_for_group(cluster.api, READY_TIMEOUT_S))
+    lasted_s: dict[str, float] = {}
+    try:
+        while not (await asyncio.wait({starting}, timeout=ERROR_POLL_S))[0]:
+            lasted_s = {name: lasted_s.get(name, 0.0) + ERROR_POLL_S for name in await client.member_errors(cluster.api)}
+            if cluster.crash_reason() or max(lasted_s.values(), default=0.0) >= LASTING_ERROR_S:
+                raise DemoFailed("the group cannot start")
+        return starting.result()
     finally:
-        await cluster.close_uninterruptibly()
+        await cancel_and_wait(starting)
 
 
 async def _run(cluster: Cluster, *, watch: bool, output: str) -> DemoResult:
     await cluster.prepare()
     print_progress("… starting three agents and three watchdogs")
     cluster.start()
-    leader = await client.wait_for_group(cluster.api, READY_TIMEOUT_S)
+    leader = await _wait_for_start(cluster)
     print_progress(f"… {leader} is the primary, with two streaming standbys")
     timeline = Timeline(on_step=lambda event: print_progress(_format_step(timeline, event)))
     event_readers = [asyncio.create_task(follow_events(name, cluster.api[name], timeline)) for name in MEMBERS]
@@ -131,11 +150,13 @@ async def _fail_over(cluster: Cluster, leader: str, writer: Writer, timeline: Ti
     )
     cluster.kill_service(leader)
     if not await timeline.wait_for(Step.PROMOTED, FAILOVER_TIMEOUT_S):
-        raise DemoFailed(f"no standby was promoted within {FAILOVER_TIMEOUT_S:.0f} s of the kill; see `quorate status {GROUP}`")
+        raise DemoFailed(f"no standby was promoted within {FAILOVER_TIMEOUT_S:.0f} s of the kill")
     await _wait_for_first_write(writer, timeline)
     rejoined = await client.wait_until_streaming(cluster.api, leader, REJOIN_TIMEOUT_S)
     if rejoined:
         timeline.add(StepEvent(Step.REJOINED, leader, writer.now_s(), "the old primary is streaming as a standby"))
+    else:
+        print_progress(f"{leader} did not rejoin within {REJOIN_TIMEOUT_S:.0f} s. {await client.describe_group(cluster.api)}")
     await asyncio.sleep(COOL_DOWN_S)
     try:
         missing = await writer.missing() or ()
@@ -194,6 +215,8 @@ def _print_result(result: DemoResult, output: str) -> None:
 
 def run(pg_bin: Path | None, *, watch: bool, output: str) -> int:
     """Run the demo and return its exit code: 0 if no row was lost and the old primary rejoined, otherwise 1."""
+    for name in [name for name in os.environ if name.startswith(("PG", "QUORATE_")) and name != "PG_BIN"]:
+        del os.environ[name]  # they are meant for the user's own servers and agents
     try:
         result = asyncio.run(_until_signal(pg_bin, watch=watch, output=output))
     except asyncio.CancelledError:

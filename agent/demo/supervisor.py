@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from signal import Signals
 
+from actions.instance_process import last_lines
 from agent.toolkit.waiting import cancel_and_wait
 
 RESTART_PAUSE_S = 0.1
@@ -31,6 +32,8 @@ class Program:
     restarts: int = 0
     pid: int | None = None
     should_run: bool = True
+    last_line: str = ""
+    """The end of its log when it last exited."""
 
 
 class Supervisor:
@@ -61,6 +64,7 @@ class Supervisor:
                 process.kill()
             await process.wait()
             program.pid = None
+            program.last_line = "".join(last_lines(program.log)[-1:])
             program.restarts += 1
             if program.should_run:
                 await asyncio.sleep(RESTART_PAUSE_S)

@@ -25,16 +25,19 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
+from actions.instance_process import all_pids, is_exiting
 from actions.ownership import set_path_owner
 from actions.postgres.passwords import scram_verifier
+from agent.toolkit.capabilities import CAP_CHOWN, CAP_DAC_OVERRIDE, is_effective
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import QuorateError
 from agent.toolkit.instant import has_passed
-from agent.toolkit.processes import stat_fields
 from agent.toolkit.program import credentials_of_user
+from agent.watchdog.process_access import NoProcessAccess, inspect, require_access
 
 OS_USER: str | None = "nobody" if os.geteuid() == 0 else None
 """The system user that runs Postgres, or None for the current user."""
+SHARED_DIRECTORIES = ("/tmp", "/var/tmp")  # noqa: S108 - unlike TMPDIR, every user can reach them
 
 PASSWORDS: Mapping[str, str] = {
     "quorate": "quorate-pw",
@@ -128,16 +131,41 @@ def usable_bin_dir(bin_dir: Path) -> Path:
 
     The copy is made once and removed at exit.
     """
+    if OS_USER is not None:
+        _require_control_of(OS_USER)
     try:
-        subprocess.run([bin_dir / "postgres", "--version"], check=True, capture_output=True, timeout=30, **_as_os_user())
+        subprocess.run([bin_dir / "postgres", "--version"], check=True, capture_output=True, text=True, timeout=30, **_as_os_user())
     except PermissionError:
         return _readable_copy(bin_dir)
+    except subprocess.CalledProcessError as error:
+        raise PostgresFailed(f"cannot run {bin_dir / 'postgres'}: {error.stderr.strip()}") from None
     return bin_dir
+
+
+def _require_control_of(user: str) -> None:
+    """Raise PostgresFailed unless a server could be started as this user, and also stopped again."""
+    if not (is_effective(CAP_CHOWN) and is_effective(CAP_DAC_OVERRIDE)):
+        raise PostgresFailed(f"root cannot create files for {user}. Run this as an ordinary user, or grant CAP_CHOWN and CAP_DAC_OVERRIDE")
+    try:
+        subprocess.run(["/bin/sh", "-c", ""], check=True, timeout=30, **_as_os_user())
+        require_access(pwd.getpwnam(user).pw_uid)
+    except NoProcessAccess as error:
+        raise PostgresFailed(str(error)) from None
+    except (OSError, KeyError):
+        raise PostgresFailed(
+            f"Postgres refuses to run as root, and root cannot become the user {user} here. Run this as an ordinary user, or grant "
+            "CAP_SETUID and CAP_SETGID"
+        ) from None
 
 
 def _readable_copy(bin_dir: Path) -> Path:
     """Copy the tree that `bin_dir` is in, and the libraries that a wheel keeps beside its package."""
-    target = Path(tempfile.mkdtemp(prefix="q-pgbin-", dir="/tmp"))
+    parent = next((path for path in SHARED_DIRECTORIES if os.access(path, os.W_OK) and not os.statvfs(path).f_flag & os.ST_NOEXEC), None)
+    if parent is None:
+        raise PostgresFailed(
+            f"cannot run {bin_dir / 'postgres'}, nor a copy in {' or '.join(SHARED_DIRECTORIES)}. Install it for all users"
+        )
+    target = Path(tempfile.mkdtemp(prefix="q-pgbin-", dir=parent))
     atexit.register(shutil.rmtree, target, ignore_errors=True)
     target.chmod(0o755)
     install = bin_dir.parent
@@ -145,6 +173,9 @@ def _readable_copy(bin_dir: Path) -> Path:
     libraries = install.parent.parent / f"{install.parent.name}.libs"
     if libraries.is_dir():
         shutil.copytree(libraries, target / libraries.name)
+    for path in target.rglob("*"):  # a strict umask has made the originals private
+        if not path.is_symlink():
+            path.chmod(0o755)
     return target / "package" / install.name / "bin"
 
 
@@ -162,13 +193,13 @@ def chown_to_os_user(path: Path) -> None:
 
 def processes_in(directory: Path) -> tuple[int, ...]:
     """Return the pids whose working directory is `directory`. For a data directory, these are the postmaster and its children."""
-    pids = []
-    for entry in Path("/proc").iterdir():
-        if entry.name.isdigit():
-            with contextlib.suppress(OSError):
-                if (entry / "cwd").readlink() == directory and stat_fields(entry.name)[0] != b"Z":
-                    pids.append(int(entry.name))
-    return tuple(sorted(pids))
+    return tuple(sorted(pid for pid in all_pids() if _runs_in(pid, directory)))
+
+
+def _runs_in(pid: int, directory: Path) -> bool:
+    with contextlib.suppress(OSError):
+        return Path(inspect(pid, "cwd", os.readlink)) == directory
+    return False
 
 
 def wait_until(condition: Callable[[], object], description: str, timeout_s: float = 15.0) -> None:
@@ -313,10 +344,9 @@ class PostgresServer:
         """Return the postmaster's pid, or None if it is not running."""
         try:
             pid = self._recorded_pid()
-            is_alive = Path(f"/proc/{pid}/cwd").readlink() == self.data_dir and stat_fields(pid)[0] != b"Z"
         except (OSError, ValueError, IndexError):
             return None
-        return pid if is_alive else None
+        return pid if _runs_in(pid, self.data_dir) else None
 
     def _recorded_pid(self) -> int:
         return int((self.data_dir / "postmaster.pid").read_text(encoding="utf-8").splitlines()[0])
@@ -325,7 +355,7 @@ class PostgresServer:
         """Return the pid in postmaster.pid if that process is exiting, or is dead but not yet reaped. Otherwise return None."""
         with contextlib.suppress(OSError, ValueError, IndexError):
             pid = self._recorded_pid()
-            return pid if Path(f"/proc/{pid}").is_dir() and not Path(f"/proc/{pid}/exe").exists() else None
+            return pid if Path(f"/proc/{pid}").is_dir() and is_exiting(pid) else None
         return None
 
     # ------------------------------------------------------------ connections and programs
@@ -383,5 +413,6 @@ class PostgresServer:
         with contextlib.suppress(OSError, ValueError, IndexError):
             key, segment_id = (self.data_dir / "postmaster.pid").read_text(encoding="utf-8").splitlines()[6].split()
             rows = [line.split() for line in Path("/proc/sysvipc/shm").read_text(encoding="utf-8").splitlines()[1:]]
-            if any(row[1] == segment_id and int(row[0]) & 0xFFFFFFFF == int(key) & 0xFFFFFFFF for row in rows):
-                ctypes.CDLL(None).shmctl(int(segment_id), 0, None)
+            exists = any(row[1] == segment_id and int(row[0]) & 0xFFFFFFFF == int(key) & 0xFFFFFFFF for row in rows)
+            if exists and ctypes.CDLL(None).shmctl(int(segment_id), 0, None) != 0:  # in a container, only its owner may remove it
+                subprocess.run(["/usr/bin/ipcrm", "-m", segment_id], check=False, capture_output=True, timeout=30, **_as_os_user())

@@ -22,6 +22,7 @@ from tests.plugins.left_out import require_part
 from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.servers.etcd import EtcdCluster, etcd_cluster
 from tests.servers.group import TestGroup
+from tests.servers.postgres import server_base_dir
 from tests.servers.sampler import Sampler
 
 SITES = {"east": ("pg1", "pg2"), "west": ("pg3",)}
@@ -83,7 +84,7 @@ async def two_sites(
     with ExitStack() as stack:
         start = etcd_cluster if kind == "etcd" else partial(loopback_cluster, require_part("Consul"))
         coordinators = {site: stack.enter_context(start(servers=1)) for site in SITES}
-        cluster = Cluster(postgres_bin, lambda _: None)
+        cluster = Cluster(postgres_bin, lambda _: None, server_base_dir())
         try:
             await cluster.prepare()
             key = cluster.directory / "secrets" / "peer"
@@ -107,7 +108,7 @@ async def two_sites(
             await client.wait_for_group(cluster.api, WAIT_LIMIT_S)
             yield sites
         except BaseException:
-            print(cluster.log_tails())  # noqa: T201 - the logs are deleted with the cluster
+            print(TestGroup(cluster, "", Sampler({})).logs())  # noqa: T201 - the logs are deleted with the cluster
             raise
         finally:
             await cluster.close_uninterruptibly()

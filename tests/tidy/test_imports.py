@@ -152,7 +152,7 @@ ALLOWED_IMPORTS: Mapping[str, str] = {
     "reporting": "toolkit checks actions decision policies coordination",
     "engines": "watchdog toolkit checks actions decision configuration coordination routing reporting",
     "web": "toolkit checks decision policies configuration coordination routing monitoring reporting",
-    "demo": "toolkit actions reporting",
+    "demo": "watchdog toolkit actions reporting",
     "traffic": "toolkit actions decision policies configuration coordination monitoring reporting",
     "group": "toolkit watchdog actions decision configuration coordination routing engines",
     "simulation": "toolkit watchdog actions decision coordination routing engines group",

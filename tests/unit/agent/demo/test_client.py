@@ -123,7 +123,7 @@ async def test_group_is_ready_when_it_has_a_leader_and_all_standbys_stream() -> 
 )
 async def test_group_is_not_ready_without_a_primary_streaming_standbys_and_a_sync_set(status: GroupStatus) -> None:
     async with agents(status) as api:
-        with pytest.raises(NotReady, match=r"^the group did not start within 0 s; "):
+        with pytest.raises(NotReady, match=r"^the group did not start within 0 s$"):
             await wait_for_group(api, 0.1)
 
 

@@ -140,16 +140,6 @@ async def test_kill_service_sends_sigkill_to_all_processes_of_that_server(cluste
     assert {name: server.signals for name, server in servers.items()} == {"pg1": [], "pg2": [signal.SIGKILL], "pg3": []}
 
 
-async def test_log_tails_returns_the_last_lines_of_each_agents_log(cluster: Cluster) -> None:
-    (cluster.directory / "pg1.agent.log").write_bytes(b"\n".join(b"line %d" % number for number in range(9)) + b"\xff" + b"x" * 500)
-    (cluster.directory / "pg3.agent.log").write_text("")
-    lines = cluster.log_tails().splitlines()
-    assert lines[:3] == ["pg1: line 5", "pg1: line 6", "pg1: line 7"]
-    assert lines[3].startswith("pg1: line 8")
-    assert len(lines[3]) <= 305
-    assert len(lines) == 4
-
-
 # ---------------------------------------------------------------------------------------------------- shutdown
 
 

@@ -120,9 +120,6 @@ class FakeCluster:
             raise self.error
         await asyncio.Event().wait()
 
-    def log_tails(self) -> str:
-        return "pg1: its last words"
-
     def kill_service(self, name: str) -> None:
         self.calls.append(f"killed {name}")
 
@@ -141,9 +138,7 @@ def fake_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.usefixtures("fake_cluster")
-async def test_failure_prints_the_agents_log_tails_and_closes_the_cluster(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
+async def test_failure_closes_the_cluster(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     class FailingCluster(FakeCluster):
         async def prepare(self) -> None:
             self.error = QuorateError("initdb failed")
@@ -154,7 +149,7 @@ async def test_failure_prints_the_agents_log_tails_and_closes_the_cluster(
         await demo(Path("/bin"), watch=False, output="table")
     assert clusters[0].calls == ["taken up", "prepared", "taken down"]
     assert clusters[0].bin_dir == Path("/bin")
-    assert capsys.readouterr().err.splitlines() == ["… made", "pg1: its last words"]
+    assert capsys.readouterr().err.splitlines() == ["… made"]
 
 
 @pytest.mark.usefixtures("fake_cluster")

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from agent.watchdog.process_access import inspect
 from tests.servers import postgres
 from tests.servers.postgres import (
     OS_USER,
@@ -266,7 +267,7 @@ def test_shared_memory_files_of_a_real_server_are_removed_on_close(postgres_bin:
     with PostgresServer(bin_dir=postgres_bin) as real_server:
         real_server.initdb()
         real_server.start()
-        mapped = [line.split() for line in Path(f"/proc/{real_server.pid()}/maps").read_text().splitlines()]
+        mapped = [line.split() for line in inspect(real_server.pid(), "maps", lambda path: Path(path).read_text()).splitlines()]
         shared = [Path(columns[5]) for columns in mapped if columns[1] == "rw-s" and columns[-1] != "(deleted)"]
         assert shared
     assert not [file for file in shared if file.exists()]

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, replace
 
-from actions.base import ActionError
+from actions.base import ActionError, ActionTimeout
 from actions.endpoint import AccessUnknown, AnyEndpoint, Leader, RateLimited
 from actions.vip.options import CloudVipOptions, Mode
 from agent.configuration.model import Group
@@ -108,7 +108,10 @@ def _requests_per_round(group: Group) -> Counter[str]:
 async def _observe(endpoint: AnyEndpoint, candidate: Leader) -> Observation:
     try:
         async with asyncio.timeout(TIMEOUT_S):
-            await endpoint.verify_access(candidate)
+            try:
+                await endpoint.verify_access(candidate)
+            except ActionTimeout:  # before a planned change, a single failure refuses it
+                await endpoint.verify_access(candidate)
     except (AccessUnknown, RateLimited) as error:
         return unknown(endpoint.name, f"{candidate.node} cannot test {endpoint.name} ({error})")
     except (ActionError, TimeoutError) as error:

@@ -12,6 +12,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from actions.base import ActionTimeout
 from actions.dns.cloudflare import Cloudflare
 from actions.endpoint import LeaderEndpoint
 from agent.configuration.loader import parse
@@ -196,3 +197,15 @@ async def test_switchover_repeats_the_request_and_a_failure_that_the_leader_shar
         leader.endpoints = (replace(route, here=None, sentence="denied"),)
         await member.tester.run()
         assert [(result.state, result.severity, result.member) for result in member.tester.results] == [("failed", "warning", "")]
+
+
+@pytest.mark.parametrize(("timeouts", "expected"), [(1, "passed"), (2, "failed")])
+async def test_one_slow_response_does_not_make_a_member_unfit(timeouts, expected):
+    errors = [ActionTimeout("no response")] * timeouts
+
+    async def verify_access(_candidate):
+        if errors:
+            raise errors.pop()
+
+    endpoint = SimpleNamespace(name="pgbouncer", verify_access=verify_access, close=lambda: asyncio.sleep(0))
+    assert (await routing._observe(endpoint, SimpleNamespace(node="pg2"))).state == expected

@@ -522,7 +522,8 @@ class Lab:
             "*/quorate.yaml",
             "client/*",
             "observer/*",
-            "prometheus/*",
+            "prometheus/log",
+            "prometheus/*.yml",
             "*/local/samples",
             "*/state/*/records/*",
         ):

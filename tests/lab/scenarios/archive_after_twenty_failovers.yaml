@@ -11,6 +11,12 @@ before:
       echo "archive_command = 'sleep 0.3; test ! -f $LAB/wal/%f && cp %p $LAB/wal/part.%f && mv $LAB/wal/part.%f $LAB/wal/%f'" >> $CONF
       echo "restore_command = 'cp $LAB/wal/%f %p 2> /dev/null'" >> $CONF
       cat > $LAB/write <<'SCRIPT'
+      # First let the last failover's gap close. Failovers that outrun the archiver end in QuorateArchiveGap instead.
+      current=$(psql -XAtc "SELECT div(pg_current_wal_lsn() - '0/0', 1024 * 1024)")
+      for n in $(seq $(cat $LAB/verified 2> /dev/null || echo $current) $((current - 1))); do
+        until ls $LAB/wal/0*$(printf %016X $n) > /dev/null 2>&1; do sleep 0.1; done
+      done
+      echo $current > $LAB/verified
       for n in 1 2 3; do psql -Xq -c "INSERT INTO marks DEFAULT VALUES" -c "SELECT pg_switch_wal()" > /dev/null; done
       SCRIPT
       echo "python -m tests.lab.coordinators.client quorate/main/lease | grep -o '\"holder\":\"h.'" > $LAB/holder

@@ -3,18 +3,15 @@ PYTHON ?= python3
 VENV := .venv/bin
 IMAGE ?= quorate:local
 
-# Many tests wait for a server, so there are more workers than a small machine has cores.
-WORKERS ?= 4
-PYTEST_OPTIONS := -q --dist worksteal
-PYTEST := $(VENV)/pytest $(PYTEST_OPTIONS)
-DEFAULT_TESTS = -n $(WORKERS) -m "not extended" --ignore=tests/tidy
+PYTEST := $(VENV)/python -m pytest
+DEFAULT_TESTS = -q --default $(if $(WORKERS),-n $(WORKERS))
 LAB_OPTIONS = $(if $(COORDINATOR),--coordinator $(COORDINATOR))
 
 # Always cache bytecode. Otherwise several hundred test processes would each spend two seconds compiling.
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help install demo fast test consul coverage test-all walks sim lab bench check docs package wheel image ready servers product-bytecode bytecode python
+.PHONY: help install demo fast test smoke consul coverage test-all sim lab bench check docs package wheel image ready servers product-bytecode bytecode python
 
 help:  ## list the targets
 	@awk -F':.*## ' '/^[a-z-]+:.*## / {printf "make %-10s%s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -26,34 +23,34 @@ demo: install  ## start three local Postgres servers, kill the primary and show 
 	@$(VENV)/quorate demo $(if $(PG_BIN),--pg-bin "$(PG_BIN)") $(ARGS)
 
 fast: install  ## run the tests that start no server
-	@$(PYTEST) -n auto -m "not slow and not extended" $(addprefix tests/,scenarios snapshots unit contract simulation)
+	@$(PYTEST) -q --default -n auto -m "not slow" $(addprefix tests/,scenarios snapshots unit contract simulation)
 
 test: ready  ## run the default tests, with failovers of real Postgres and Redis; changes nothing outside the checkout and its cache
 	@$(PYTEST) $(DEFAULT_TESTS) $(ARGS)
+
+smoke: install  ## try each way of running quorate once; needs root; asks before installing system packages (YES=1 confirms)
+	@$(VENV)/python -m tests.install.needs --smoke
+	@$(PYTEST) -v --smoke --forbid-skips --durations=20 $(ARGS)
 
 consul: python  ## build Consul into the cache unless it is on PATH, so that make test includes its tests; up to 25 minutes, once
 	@$(PYTHON) -m tests.install.needs Consul
 
 coverage: ready  ## run the default tests and report their coverage, also in build/coverage/html (ARGS=tests/unit/checks)
 	@rm -rf build/coverage
-	@$(VENV)/coverage run -m pytest $(PYTEST_OPTIONS) $(DEFAULT_TESTS) $(ARGS); status=$$?; \
+	@$(VENV)/coverage run -m pytest $(DEFAULT_TESTS) $(ARGS); status=$$?; \
 	$(VENV)/coverage combine --quiet && $(VENV)/coverage html --quiet && $(VENV)/coverage report && exit $$status
 
-# The lab's hosts and the benchmark need more of the machine, so they get fewer workers. A failed step does not stop the later ones.
-test-all: install  ## run all tests, including end-to-end; asks before installing system packages (YES=1 confirms)
+# A failed shard does not stop the later ones.
+test-all: install  ## run all tests and scenarios, or some shards of tests/shards.py (SHARD="redis jobs"); asks before installing system packages
+	@$(VENV)/python -m tests.shards $(SHARD) > /dev/null
 	@$(VENV)/python -m tests.install.needs
 	@failed=; \
-	$(PYTEST) -n $(WORKERS) --hypothesis-profile=thorough $(addprefix --ignore=tests/,simulation lab bench) || failed="$$failed main"; \
-	$(PYTEST) -n auto --timeout 1800 tests/simulation || failed="$$failed simulation"; \
-	$(PYTEST) -n 2 -m "not walk" tests/lab || failed="$$failed lab"; \
-	.venv/python3.14/bin/pytest $(PYTEST_OPTIONS) -n $(WORKERS) tests/unit || failed="$$failed python3.14"; \
-	$(PYTEST) tests/bench || failed="$$failed bench"; \
-	$(PYTEST) -m walk tests/lab || failed="$$failed walks"; \
-	test -z "$$failed" || { echo "test-all: these steps failed:$$failed" >&2; exit 1; }
-
-walks: install  ## run the end-to-end tests: installation, reboots, containers, pipx, uv, migration from other tools, sites; needs root, over two hours
-	@$(VENV)/python -m tests.install.needs
-	@$(VENV)/pytest -m walk tests/lab
+	for shard in $$($(VENV)/python -m tests.shards $(SHARD)); do \
+		echo "test-all: shard $$shard"; \
+		$(PYTEST) -v --shard=$$shard --hypothesis-profile=thorough --durations=10 $(ARGS); \
+		case $$? in 0) ;; 2) exit 2 ;; *) failed="$$failed $$shard" ;; esac; \
+	done; \
+	test -z "$$failed" || { echo "test-all: these shards failed:$$failed" >&2; exit 1; }
 
 sim: install  ## run 50,000 simulations (N=50000 SEED=0) and all mutants; a clean result is recorded in tests/bench/figures.md
 	@$(VENV)/python -m tests.simulation.tally $(if $(N),--runs $(N)) $(if $(SEED),--seed $(SEED)) $(ARGS)
@@ -64,6 +61,8 @@ lab: install  ## inject failures on three hosts and report medians; needs root (
 	@$(if $(SCENARIOS),true,QUORATE_TIMED=1 $(VENV)/python -m pytest -q -m timed tests/integration)
 
 bench: install  ## benchmark the simulator, and quorate against other tools; needs root and two hours; updates the README and docs/measurements.md
+	@$(VENV)/python -m tests.install.needs Consul Redis Traefik nftables iproute2 Patroni repmgr keepalived
+	@$(PYTEST) -q tests/bench
 	@$(VENV)/python -m tests.bench.simulator
 	@$(VENV)/python -m tests.bench run --publish $(ARGS)
 	@$(VENV)/python -m tests.bench.busy --publish
@@ -75,7 +74,7 @@ check: install  ## run ruff, mypy and the checks of style, imports and generated
 	@$(VENV)/mypy --no-incremental  # its cache has hidden errors that a clean checkout shows
 	@$(VENV)/quorate config schema | diff -u config/schema.json - || { echo "check: config/schema.json is out of date; regenerate it with $(VENV)/quorate config schema > config/schema.json" >&2; exit 1; }
 	@$(VENV)/python -m tests.tidy.code_size
-	@$(PYTEST) tests/tidy
+	@$(PYTEST) -q tests/tidy
 
 docs:  ## build the manual as a site in build/site; a broken link is an error
 	@$(PYTHON) -m venv build/docs-venv

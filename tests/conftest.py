@@ -6,9 +6,9 @@ import gc
 import os
 import re
 import signal
+import tempfile
 from collections.abc import Callable, Generator, Iterator
 from contextlib import ExitStack
-from itertools import chain, groupby, islice
 from pathlib import Path
 
 import pytest
@@ -21,11 +21,22 @@ from tests.install import needs
 from tests.servers.docker import DockerServer
 from tests.servers.postgres import PostgresServer, copy_new_cluster, find_bin_dir
 
-pytest_plugins = ["tests.plugins.left_out"]
+pytest_plugins = ["tests.plugins.left_out", "tests.plugins.orphans", "tests.plugins.steady_clock", "tests.plugins.tiers"]
 
 GC_AFTER_OBJECTS = 20_000
 """With Python's default of 700, a test that builds large structures spends much of its time in the garbage collector."""
 
+OPERATOR_VARIABLES = re.compile(
+    r"PG(?!_BIN$|BENCH_SCALE$).*|QUORATE_(?!TIMED$).*|(REDISCLI|CONSUL|ETCD|ETCDCTL|RESTIC|AWS|HCLOUD|DOCKER|COMPOSE)_.*|KUBECONFIG|NOTIFY_SOCKET"
+    r"|COLUMNS|LINES|(NO|FORCE)_COLOR|PY_COLORS|GITHUB_ACTIONS|TMPDIR"
+)
+"""They point at the user's own servers, or change the output. A private or long TMPDIR would not do for other users or for sockets."""
+
+for variable in filter(OPERATOR_VARIABLES.fullmatch, list(os.environ)):
+    del os.environ[variable]
+tempfile.tempdir = None
+os.environ["no_proxy"] = ",".join(filter(None, (os.environ.get("no_proxy") or os.environ.get("NO_PROXY"), "localhost,127.0.0.1")))
+os.umask(0o022)
 needs.use_cache()  # before test modules are imported: some are parametrized by the Postgres versions that they find
 
 # The duration of an example depends on the machine's load, so Hypothesis must not check it. `make test-all` selects "thorough".
@@ -51,13 +62,6 @@ def pytest_configure() -> None:
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
-def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """Do not even import a file whose tests are all deselected as extended."""
-    if "not extended" in config.option.markexpr and collection_path.match("test_*.py"):
-        return bool(re.search(r"^pytestmark.*mark\.extended", collection_path.read_text(encoding="utf-8"), re.MULTILINE)) or None
-    return None
-
-
 @pytest.hookimpl(wrapper=True)
 def pytest_collection() -> Generator[None, object, object]:
     """Exclude the objects loaded during collection from garbage collection, whose scans would otherwise stall tests and their leases."""
@@ -68,21 +72,6 @@ def pytest_collection() -> Generator[None, object, object]:
         gc.freeze()
         gc.set_threshold(GC_AFTER_OBJECTS)
         gc.enable()
-
-
-@pytest.hookimpl(trylast=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Begin each worker's share with slow tests, so that none of them runs alone at the end. xdist gives out equal, consecutive shares."""
-    workers = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
-    if workers == 1:
-        return
-    slow_files = [list(group) for _, group in groupby((item for item in items if item.get_closest_marker("slow")), lambda item: item.path)]
-    quick = (item for item in items if not item.get_closest_marker("slow"))
-    ordered: list[pytest.Item] = []
-    for worker in range(workers):
-        ordered += chain.from_iterable(slow_files[worker::workers])
-        ordered += islice(quick, max(0, (len(items) // workers + 1) * (worker + 1) - len(ordered)))
-    items[:] = [*ordered, *quick]
 
 
 @pytest.fixture(autouse=True)

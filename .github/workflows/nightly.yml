@@ -9,9 +9,26 @@ permissions:
   contents: read
 
 jobs:
-  test-all:
+  shards:
     runs-on: ubuntu-24.04
-    timeout-minutes: 350
+    timeout-minutes: 5
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - id: list
+        run: echo "names=$(python3 -m tests.shards | jq -Rnc '[inputs]')" >> "$GITHUB_OUTPUT"
+
+  test-all:
+    needs: shards
+    strategy:
+      fail-fast: false
+      matrix:
+        shard: ${{ fromJSON(needs.shards.outputs.names) }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 75  # 30 for the shard, and the rest for its servers
     container:
       image: python:3.11-bookworm
       options: --privileged --init  # the tests make network namespaces and control groups, and run Docker
@@ -30,8 +47,9 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
-      # A few tests need control groups of version 1, which these runners lack. CI=false skips and lists them.
-      - run: make test-all YES=1 CI=false
+      - run: git config --global safe.directory '*'  # the checkout belongs to the runner's user
+      # A few tests need control groups of version 1, which these runners lack. They are skipped and listed.
+      - run: make test-all YES=1 SHARD=${{ matrix.shard }}
 
   simulation:
     runs-on: ubuntu-24.04

@@ -28,11 +28,15 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
+          fetch-depth: 0  # one test upgrades from the last release
           persist-credentials: false
       - uses: actions/cache@v4
         with:
           path: /var/cache/quorate/bin/consul
           key: consul-${{ runner.arch }}-${{ hashFiles('tests/lab/servers/consul/*') }}
-      - run: make consul
-      - run: make check
-      - run: make test
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - run: git config --global safe.directory '*'  # the checkout belongs to the runner's user
+      - run: .ci/run

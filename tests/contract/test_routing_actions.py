@@ -19,6 +19,8 @@ from actions.vip.address import NetlinkVip, Vip
 from tests.guards import GUARD
 from tests.unit.actions.netns import ip, veth_pair
 
+pytestmark = pytest.mark.smoke
+
 EVENT = HookEvent("pg-main", 7, Role.ELECTED, "pg1")
 VIPS = (Vip(ip_interface("192.0.2.100/24")), Vip(ip_interface("2001:db8::64/64"), "near"))
 

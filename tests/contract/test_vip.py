@@ -80,6 +80,7 @@ def is_on_host() -> bool:
     return any(f" {vip.partition('/')[0]}/" in output for vip in (IPV4_VIP, IPV6_VIP))
 
 
+@pytest.mark.smoke
 async def test_assigned_vip_is_present_and_assigning_is_idempotent(assigned_drivers: tuple[VipDriver, ...]) -> None:
     for driver in assigned_drivers:
         assert await driver.probe_conflict() is None
@@ -89,6 +90,7 @@ async def test_assigned_vip_is_present_and_assigning_is_idempotent(assigned_driv
         assert await driver.is_present()
 
 
+@pytest.mark.smoke
 async def test_removed_vip_is_gone_and_removing_is_idempotent(assigned_drivers: tuple[VipDriver, ...]) -> None:
     for _ in range(2):
         for driver in assigned_drivers:
@@ -98,6 +100,7 @@ async def test_removed_vip_is_gone_and_removing_is_idempotent(assigned_drivers: 
     assert not ip("route", "show", "table", "all", "proto", "81") + ip("-6", "route", "show", "table", "all", "proto", "81")
 
 
+@pytest.mark.smoke
 async def test_vip_can_be_removed_after_a_cancelled_assignment(drivers: tuple[VipDriver, ...]) -> None:
     for driver in drivers:
         task = asyncio.ensure_future(driver.assign(GUARD, lambda: 30.0))
@@ -111,6 +114,7 @@ async def test_vip_can_be_removed_after_a_cancelled_assignment(drivers: tuple[Vi
     assert not is_on_host()
 
 
+@pytest.mark.smoke
 async def test_vip_is_not_assigned_when_the_guard_refuses(drivers: tuple[VipDriver, ...]) -> None:
     def refuse() -> None:
         raise ActionTooLate("over")

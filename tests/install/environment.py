@@ -56,14 +56,13 @@ def main() -> int:
     """Create or update the environment, and return the exit code."""
     parser = argparse.ArgumentParser(description="Make .venv with quorate and its test tools.")
     parser.add_argument("--renew-lock", action="store_true", help="choose the newest versions and write requirements.lock")
-    parser.add_argument("--venv", type=Path, default=VENV, help="make this environment instead")
     arguments = parser.parse_args()
     try:
         _require_python()
         if arguments.renew_lock:
             renew_lock()
         with _install_lock():
-            install(arguments.venv)
+            install(VENV)
     except InstallError as error:
         log(str(error))
         return 1
@@ -192,7 +191,7 @@ def _pip(venv: Path, *arguments: str, constraints: Path | None) -> None:
     environment.setdefault("PIP_RETRIES", "2")
     environment.setdefault("PIP_CACHE_DIR", str(CACHE / "pip"))
     if constraints is not None:
-        environment["PIP_CONSTRAINT"] = str(constraints)  # unlike -c, the variable also applies to build dependencies
+        environment["PIP_CONSTRAINT"] = constraints.as_uri()  # unlike -c, it applies to build dependencies too; pip splits it at spaces
     command = [str(venv / "bin/python"), "-m", "pip", *arguments, "--progress-bar", "off"]
     output: deque[str] = deque(maxlen=200)
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, env=environment, cwd=ROOT) as pip:

@@ -4,7 +4,7 @@
 (${XDG_CACHE_HOME:-~/.cache}/quorate). A missing one is put into the cache from Debian's packages (debian.py), from conda-forge (conda.py)
 or from source (golang.py). A few parts of `make test-all` need system packages (system.py).
 
-`python -m tests.install.needs [NAME ...]` obtains all parts, or the named ones. Standard library only.
+`python -m tests.install.needs [NAME ...]` obtains the parts of `make test-all`, or the named ones. Standard library only.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ import tomllib
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 
-from tests.install import client_libraries, debian, environment, system
+from tests.install import client_libraries, debian, system
 from tests.install.conda import install_program
 from tests.install.golang import build, build_tools
 from tests.install.parts import SBIN, CannotObtain, LogFunction, Missing, Part, cache_bin, find_program, run
@@ -39,6 +39,20 @@ DEFAULT_PARTS = (
     "pgBackRest",
 )
 """The parts that `make test` obtains. It also uses Consul if that is present. A test that needs any other part is marked `extended`."""
+SMOKE_PARTS = (
+    *DEFAULT_PARTS,
+    "Consul",
+    "Traefik",
+    "Kubernetes",
+    "Alertmanager",
+    "PgBouncer",
+    "keepalived",
+    "debootstrap",
+    "Debian 12",
+    "wheels",
+)
+BENCH_PARTS = ("Patroni", "repmgr")
+"""`make test-all` obtains all other parts."""
 DEBIAN_TREE = cache_bin().parent / "debian-tree"
 DEBIAN_PYTHONS = ("3.11", "3.13")
 HOST_PACKAGES = "systemd systemd-sysv dbus python3 postgresql redis-server iproute2 procps logrotate"
@@ -46,8 +60,6 @@ OTHER_TOOLS_TREE = cache_bin().parent / "debian-12-host-with-others"
 OTHER_TOOLS_PACKAGES = "patroni python3-consul postgresql-15-repmgr redis-sentinel keepalived haproxy nginx libnginx-mod-stream pgbouncer"
 TWO_VERSIONS_TREE = cache_bin().parent / "debian-13-host-with-postgres-15"
 ROOT = Path(__file__).resolve().parents[2]
-NEWEST_PYTHON = "3.14"
-NEWEST_VENV = environment.VENV / f"python{NEWEST_PYTHON}"
 LOCK = ROOT / "requirements.lock"
 OTHER_WHEELS = ("pip", "setuptools", "async-timeout")
 """redis needs async-timeout on Debian 12's Python 3.11.2, but pip evaluates that condition for the Python that downloads."""
@@ -75,8 +87,8 @@ def use_cache() -> None:
 
 
 def prepare(log: LogFunction, names: tuple[str, ...] = ()) -> tuple[Missing, ...]:
-    """Obtain the named parts, or all, if they are missing. Return those that are unavailable and have no fallback."""
-    parts = [part for part in PARTS.values() if not names or part.name in names]
+    """Obtain the named parts, or those of `make test-all`, if they are missing. Return those that are unavailable and have no fallback."""
+    parts = [part for part in PARTS.values() if part.name in (names or PARTS.keys() - BENCH_PARTS)]
     unavailable = install_system_packages(parts, log)
     results = [prepare_part(part, log) for part in parts if part not in [entry.part for entry in unavailable]]
     return (*unavailable, *(missing for missing in results if missing is not None))
@@ -172,15 +184,6 @@ def _find_repmgr() -> Path | None:
     """Return the path of repmgr in the system's Postgres 15 installation, or None if it is not installed."""
     program = Path("/", POSTGRES_BIN, "repmgr")
     return program if program.exists() else None
-
-
-def _obtain_newest_python(_: LogFunction) -> None:
-    name = f"python{NEWEST_PYTHON}"
-    can_make_venvs = ("-m", "ensurepip", "--version")
-    if (python := find_program(name, "pip ", can_make_venvs)) is None:
-        install_program(name, f"python={NEWEST_PYTHON}")
-        python = cache_bin() / name
-    run(str(python.resolve()), environment.__file__, "--venv", str(NEWEST_VENV), error_prefix="install: pip")
 
 
 def _obtain_wheels(_: LogFunction) -> None:
@@ -358,7 +361,7 @@ PARTS: Mapping[str, Part] = {
         Part(
             name="Patroni",
             purpose="compare its failovers with quorate's",
-            hint="let make test-all or make bench install it from PyPI",
+            hint="let make bench install it from PyPI",
             find=_find_patroni,
             obtain=_obtain_patroni,
             cost=f"pip install {PATRONI} (into its own virtualenv in the cache, about 20 s)",
@@ -423,14 +426,6 @@ PARTS: Mapping[str, Part] = {
             "containerd runc",
             "usr/bin/containerd usr/bin/containerd-shim-runc-v2 usr/bin/ctr usr/sbin/runc",
         ),
-        Part(
-            name=f"Python {NEWEST_PYTHON}",
-            purpose="run the unit tests on the newest supported Python",
-            hint=f"put python{NEWEST_PYTHON} on PATH, or micromamba, which gets it from conda-forge",
-            find=lambda: NEWEST_VENV / "bin/python" if environment.is_current(NEWEST_VENV) else None,
-            obtain=_obtain_newest_python,
-            cost=f"micromamba create python={NEWEST_PYTHON} (into the cache), and an environment in .venv (about two minutes)",
-        ),
         _unpacked_part("BIND", "send dynamic DNS updates to a real server", "bind9 bind9-dnsutils", "usr/sbin/named usr/bin/nsupdate"),
         _unpacked_part(
             "PowerDNS",
@@ -460,16 +455,16 @@ PARTS: Mapping[str, Part] = {
 OTHER_TOOLS_PART = Part(
     name="Debian tree with other tools",
     purpose="migrate from them to quorate",
-    hint="as root, on Debian: make walks",
+    hint="as root, on Debian: make test-all",
     find=lambda: OTHER_TOOLS_TREE if OTHER_TOOLS_TREE.is_dir() else None,
     obtain=lambda _: debian.extend_tree(host_tree(12), OTHER_TOOLS_TREE, *OTHER_TOOLS_PACKAGES.split()),
     cost="a copy of the Debian tree with their packages (600 MB into the cache, about a minute)",
 )
-"""Only the end-to-end tests (marker `walk`) need this part and the next, and they obtain them themselves."""
+"""Only the tests of migrations and upgrades need this part and the next, and they obtain them themselves."""
 TWO_VERSIONS_PART = Part(
     name="Debian tree with Postgres 15 and 17",
     purpose="upgrade Postgres on a host that has gone from Debian 12 to 13",
-    hint="as root, on Debian: make walks",
+    hint="as root, on Debian: make test-all",
     find=lambda: TWO_VERSIONS_TREE if TWO_VERSIONS_TREE.is_dir() else None,
     obtain=lambda _: debian.extend_tree(
         host_tree(13),
@@ -491,12 +486,16 @@ def main() -> int:
     """Obtain parts. An unavailable one is an error only if it was named; otherwise the tests that need it report it."""
     by_name = {name.casefold(): name for name in PARTS}
     parser = argparse.ArgumentParser(prog="python -m tests.install.needs", description="Obtain the servers that the tests need.")
-    parser.add_argument("names", nargs="*", metavar="NAME", type=str.casefold, help=f"one of: {', '.join(PARTS)}; by default, all")
+    parser.add_argument(
+        "names", nargs="*", metavar="NAME", type=str.casefold, help=f"one of: {', '.join(PARTS)}; by default, those of make test-all"
+    )
     parser.add_argument("--default", action="store_true", help="only those of make test")
+    parser.add_argument("--smoke", action="store_true", help="only those of make smoke")
     arguments = parser.parse_args()
+    os.umask(0o022)  # the servers run as other users
     if unknown := [name for name in arguments.names if name not in by_name]:
         parser.error(f"there is no part {', '.join(map(repr, unknown))}; see --help")
-    names = tuple(by_name[name] for name in arguments.names)
+    names = SMOKE_PARTS if arguments.smoke else tuple(by_name[name] for name in arguments.names)
     try:
         missing = prepare(_print_line, DEFAULT_PARTS if arguments.default else names)
     except system.NotConfirmed as error:

@@ -100,7 +100,8 @@ class Init:
             (os.POSIX_SPAWN_DUP2, 1, 2),
         ]
         environment = {**os.environ, **unit.environment}
-        unit.pid = os.posix_spawnp(unit.command[0], unit.command, environment, file_actions=actions, setsid=True, setsigdef=HANDLED_SIGNALS)
+        command = ["setsid", *unit.command]  # conda-forge's Python has no option for that
+        unit.pid = os.posix_spawnp(command[0], command, environment, file_actions=actions, setsigdef=HANDLED_SIGNALS)
         emit({"started": unit.name, "pid": unit.pid, "at_ns": time.clock_gettime_ns(time.CLOCK_BOOTTIME)})
 
     def _stop(self, name: str, signal_number: int) -> None:

@@ -1,4 +1,4 @@
-"""The only permitted ways to skip a test: `left_out(reason, hint)`, which fails with CI=true, and `does_not_apply(reason)`.
+"""The only permitted ways to skip a test: `left_out(reason, hint)`, which fails with --forbid-skips, and `does_not_apply(reason)`.
 
 A skip that goes unnoticed hides a gap in the tests, so one line above pytest's summary lists what was missing and how to get it.
 tests/tidy forbids pytest.skip and similar functions everywhere else.
@@ -8,8 +8,8 @@ PYTEST_DONT_REWRITE: fixtures import this module before pytest loads it as a plu
 
 from __future__ import annotations
 
-import os
 from collections import Counter
+from collections.abc import Generator
 from pathlib import Path
 from typing import NoReturn
 
@@ -22,8 +22,6 @@ DOES_NOT_APPLY = "does not apply: "
 
 def left_out(reason: str, hint: str) -> NoReturn:
     """Skip the running test or fixture. `reason` states what is missing and what for, and `hint` how to get it."""
-    if os.environ.get("CI", "").lower() in {"1", "true"}:
-        pytest.fail(f"with CI=true nothing may be missing: {reason} ({hint})", pytrace=False)
     pytest.skip(f"{reason} ({hint})")
 
 
@@ -36,11 +34,29 @@ def require_part(name: str) -> Path:
 
 
 def does_not_apply(reason: str) -> NoReturn:
-    """Skip a test of a shared suite that does not apply to this implementation. Nothing is missing, so it is skipped even in CI."""
+    """Skip a test of a shared suite that does not apply to this implementation. Nothing is missing, so --forbid-skips permits it."""
     pytest.skip(f"{DOES_NOT_APPLY}{reason}")
 
 
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--forbid-skips", action="store_true", help="fail a test that lacks something, unless make smoke will run it")
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    report = yield
+    runs_later = item.config.option.default and item.get_closest_marker("smoke")
+    if report.skipped and item.config.option.forbid_skips and not runs_later and (reason := _missing(report)):
+        report.outcome = "failed"
+        report.longrepr = f"{reason}. Only a default test that is also marked `smoke` may be skipped"
+    return report
+
+
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    reasons = Counter(report.longrepr[2].removeprefix("Skipped: ") for report in terminalreporter.stats.get("skipped", ()))
-    if missing := [f"{count} skipped: {reason}" for reason, count in reasons.most_common() if not reason.startswith(DOES_NOT_APPLY)]:
-        terminalreporter.write_line("; ".join(missing), yellow=True)
+    if reasons := Counter(filter(None, map(_missing, terminalreporter.stats.get("skipped", ())))):
+        terminalreporter.write_line("; ".join(f"{count} skipped: {reason}" for reason, count in reasons.most_common()), yellow=True)
+
+
+def _missing(report: pytest.TestReport) -> str:
+    reason = report.longrepr[2].removeprefix("Skipped: ")
+    return "" if reason.startswith(DOES_NOT_APPLY) else reason

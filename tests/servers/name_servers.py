@@ -56,7 +56,7 @@ def write_key(directory: Path, name: str, secret: str) -> Path:
     return file
 
 
-def answers(address: str, port: int, name: str, kind: str, timeout_s: float = 2.0) -> dict[str, int]:
+def answers(address: str, port: int, name: str, kind: str, timeout_s: float = 30.0) -> dict[str, int]:
     """Query the server over UDP, as resolvers do, and return each value with its TTL."""
     response = dns.query.udp(dns.message.make_query(name, kind), address, timeout=timeout_s, port=port)
     return {

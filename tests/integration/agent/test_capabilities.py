@@ -55,6 +55,7 @@ app.run_agent(Path("/nowhere"), None, lambda: None)
 """
 
 
+@pytest.mark.smoke
 def test_the_agent_keeps_its_capabilities_over_a_restart_and_postgres_inherits_none(postgres_bin: Path, tmp_path: Path) -> None:
     if shutil.which("unshare") is None or subprocess.run([*NAMESPACE, "true"], capture_output=True, check=False).returncode != 0:
         left_out("no user namespaces: whether Postgres inherits capabilities", "allow unprivileged user namespaces, or run as root")

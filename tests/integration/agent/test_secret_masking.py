@@ -275,6 +275,7 @@ def install_plugin(directory: Path) -> None:
     (directory / "careless.py").write_text(PLUGIN, encoding="ascii")
 
 
+@pytest.mark.smoke
 def test_every_secret_key_gets_a_marker(tmp_path: Path) -> None:
     plant = Planter(tmp_path / "input")
     url = "http://127.0.0.1:1"
@@ -293,6 +294,7 @@ def test_every_secret_key_gets_a_marker(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
+@pytest.mark.smoke
 async def test_no_secret_reaches_an_output_or_a_stored_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     plant = Planter(tmp_path / "input")
     install_plugin(plant.directory)

@@ -98,6 +98,7 @@ def leftovers(main: BackedUpGroup) -> list[Path]:
     return [path for pattern in ("quorate-job-*", "data.quorate-*") for path in main.group.cluster.directory.glob(f"pg?/{pattern}")]
 
 
+@pytest.mark.smoke
 async def test_dropped_table_can_be_read_from_the_staged_restore_and_is_back_after_confirmation(postgres_bin: Path) -> None:
     with Repositories() as repositories:
         async with backed_up_group(postgres_bin, repositories) as main:

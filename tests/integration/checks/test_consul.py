@@ -47,7 +47,7 @@ def wait_for_autopilot(server: ConsulServer) -> None:
 
 
 async def probe(url: str, level: Level = Level.LIVENESS, timeout_s: float = TIMEOUT_S, **options: object) -> Result:
-    check = ConsulCheck(level, ConsulOptions.model_validate({"url": url, **options}))
+    check = ConsulCheck(level, ConsulOptions.model_validate({"url": url, "slow_after": "60s", **options}))
     result = await check.probe(timeout_s, RunLog())
     await check.close()
     assert str(options.get("token", "hunter2")) not in repr(result)

@@ -49,7 +49,13 @@ def standalone(server_binary: Path) -> Iterator[RedisServer]:
 
 async def probe(server: RedisServer, level: Level = Level.LIVENESS, timeout_s: float = TIMEOUT_S, **options: object) -> Result:
     """Run the check once, by default with the server's password."""
-    settings = {"host": "127.0.0.1", "port": server.port, **({"password": server.password} if server.password else {}), **options}
+    settings = {
+        "host": "127.0.0.1",
+        "port": server.port,
+        "slow_after": "60s",
+        **({"password": server.password} if server.password else {}),
+        **options,
+    }
     check = RedisCheck(level, RedisOptions.model_validate({key: value for key, value in settings.items() if value is not None}))
     result = await check.probe(timeout_s, RunLog())
     await check.close()

@@ -27,13 +27,14 @@ from agent.group.failsafe_voter import FailsafeVoter
 from agent.group.fences.watchdog_client import Armed
 from agent.reporting.metrics import Metrics
 from agent.toolkit.errors import CoordinationError
-from agent.toolkit.instant import Instant, has_passed, remaining_s
+from agent.toolkit.instant import has_passed, remaining_s
 from agent.web.access import Access
 from agent.web.peers import PeerHandlers
 from agent.web.server import RunningServer, make_app, serve
+from tests.plugins.steady_clock import LoopClock
 from tests.polling import eventually_async, holds_async
 from tests.unit.agent.loop_harness import LoopHarness, loop_harness
-from tests.unit.agent.node_harness import NODE, SPEC, NodeHarness, ShiftedClock, node_harness
+from tests.unit.agent.node_harness import NODE, SPEC, NodeHarness, node_harness
 from tests.unit.agent.web.fake_agent import FakeAgent
 
 KEYS = PeerKeys((b"k" * 32,))
@@ -41,16 +42,6 @@ TTL_S = 4.0
 GROUP = replace(SPEC, members={NODE: SPEC.members[NODE]}, witnesses=("edge1", "edge2"), terms=Terms(TTL_S, 0.3), renew_s=0.5, failsafe=True)
 """A group with one member and two witnesses. Failsafe mode needs two acknowledgements, of which the leader gives one."""
 OUTAGE_ERROR = CoordinationError("the coordinator is unreachable")
-
-
-class RunningClock(ShiftedClock):
-    """A clock that follows real time, because these tests run complete control loops over real HTTP."""
-
-    def now(self) -> Instant:
-        return self._clock.now()
-
-    def wall_s(self) -> float:
-        return self._clock.wall_s()
 
 
 @dataclass
@@ -87,7 +78,7 @@ class Cluster:
 
 
 async def start_voter(stack: AsyncExitStack, name: str) -> Voter:
-    stage = await stack.enter_async_context(node_harness(GROUP, clock=RunningClock()))
+    stage = await stack.enter_async_context(node_harness(GROUP, clock=LoopClock()))
     stage.runtime_state.node = name
     failsafe_voter = FailsafeVoter(stage.runtime_state, stage.context.persistent_state, stage.clock)
     app = make_app(
@@ -102,7 +93,7 @@ async def start_voter(stack: AsyncExitStack, name: str) -> Voter:
 async def new_cluster() -> AsyncIterator[Cluster]:
     """Yield a cluster whose control loop is not started yet."""
     async with AsyncExitStack() as stack:
-        group = await stack.enter_async_context(loop_harness(GROUP, clock=RunningClock()))
+        group = await stack.enter_async_context(loop_harness(GROUP, clock=LoopClock()))
         cluster = Cluster(group)
         for name in GROUP.witnesses:
             cluster.voters[name] = await start_voter(stack, name)

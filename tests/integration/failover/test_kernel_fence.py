@@ -167,6 +167,7 @@ def _kill_writers(lab: Lab) -> None:
 
 
 @pytest.mark.timed
+@pytest.mark.smoke
 async def test_kernel_cuts_clients_off_when_agent_and_watchdog_are_frozen(postgres_bin: Path) -> None:
     async with running_lab(postgres_bin, ["seal", "kernel", "watchdog"]) as lab:
         steady = [lab.start_writer(lab.clients, address, 120) for address in (lab.pg1.address, lab.pg1.address6)]

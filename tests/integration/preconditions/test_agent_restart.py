@@ -120,6 +120,7 @@ async def test_valid_edit_is_a_warning_only_if_it_is_not_reloaded_for_long(conte
     assert await state_after(0) == ("passed", "warning")
 
 
+@pytest.mark.smoke
 async def test_nearly_full_state_disk_is_a_warning_and_a_full_one_makes_the_member_unfit(context: Context, tmp_path: Path) -> None:
     directory = tmp_path / "state" / "pg1"
     try:

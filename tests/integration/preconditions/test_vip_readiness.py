@@ -22,7 +22,7 @@ from tests.servers.redis_member import RedisMember
 from tests.unit.actions.netns import ip, veth_pair
 from tests.unit.agent.node_harness import ShiftedClock
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.smoke]
 
 IPV4 = "vip 192.0.2.100"
 IPV6 = "vip 2001:db8::64"

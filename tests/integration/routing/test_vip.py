@@ -108,6 +108,7 @@ def mac_behind(client: Host, vip: str) -> str:
 
 
 @BOTH_FAMILIES
+@pytest.mark.smoke
 def test_clients_next_packet_goes_to_the_new_host(testbed: tuple[VipProcess, VipProcess, Host], vip: str) -> None:
     host1, host2, client = testbed
     assert host1.do("raise 5") == "done"
@@ -118,6 +119,7 @@ def test_clients_next_packet_goes_to_the_new_host(testbed: tuple[VipProcess, Vip
 
 
 @BOTH_FAMILIES
+@pytest.mark.smoke
 def test_client_cannot_reach_the_moved_vip_until_it_is_announced(testbed: tuple[VipProcess, VipProcess, Host], vip: str) -> None:
     """The control case for the test above: without an announcement, the client keeps sending to the old host."""
     host1, host2, client = testbed
@@ -144,6 +146,8 @@ def test_vip_expires_when_it_is_not_renewed(testbed: tuple[VipProcess, VipProces
 
 
 @BOTH_FAMILIES
+@pytest.mark.smoke
+@pytest.mark.extended
 def test_renewal_keeps_the_vip_but_does_not_restore_an_expired_one(testbed: tuple[VipProcess, VipProcess, Host], vip: str) -> None:
     host1, _, _ = testbed
     assert host1.do("raise 3") == "done"
@@ -159,6 +163,7 @@ def test_renewal_keeps_the_vip_but_does_not_restore_an_expired_one(testbed: tupl
 
 
 @BOTH_FAMILIES
+@pytest.mark.smoke
 def test_vip_in_use_on_another_host_is_not_assigned(testbed: tuple[VipProcess, VipProcess, Host], vip: str) -> None:
     host1, host2, _ = testbed
     assert host1.do("raise 10") == "done"
@@ -173,6 +178,7 @@ def test_vip_in_use_on_another_host_is_not_assigned(testbed: tuple[VipProcess, V
 
 
 @BOTH_FAMILIES
+@pytest.mark.smoke
 def test_vip_is_never_a_source_address_and_leaves_routes_unchanged(testbed: tuple[VipProcess, VipProcess, Host], vip: str) -> None:
     host1, _, client = testbed
     family = "-6" if vip == IPV6_VIP else "-4"
@@ -187,6 +193,7 @@ def test_vip_is_never_a_source_address_and_leaves_routes_unchanged(testbed: tupl
 
 
 @BOTH_FAMILIES
+@pytest.mark.smoke
 def test_manually_added_vip_is_removed_from_any_interface(testbed: tuple[VipProcess, VipProcess, Host], vip: str) -> None:
     host1, _, _ = testbed
     host1.host.run(["ip", "addr", "add", f"{vip.partition('/')[0]}/{128 if vip == IPV6_VIP else 32}", "dev", "lo"])
@@ -196,6 +203,7 @@ def test_manually_added_vip_is_removed_from_any_interface(testbed: tuple[VipProc
 
 
 @BOTH_FAMILIES
+@pytest.mark.smoke
 def test_vip_is_removed_if_the_lease_expires_while_it_is_assigned(testbed: tuple[VipProcess, VipProcess, Host], vip: str) -> None:
     host1, _, _ = testbed
     assert host1.vip == vip
@@ -204,6 +212,7 @@ def test_vip_is_removed_if_the_lease_expires_while_it_is_assigned(testbed: tuple
 
 
 @BOTH_FAMILIES
+@pytest.mark.smoke
 def test_watchdog_removes_the_vip_without_the_agent(testbed: tuple[VipProcess, VipProcess, Host], vip: str) -> None:
     host1, _, _ = testbed
     assert host1.do("raise forever") == "done"

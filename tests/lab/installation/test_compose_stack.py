@@ -19,7 +19,7 @@ from tests.lab.installation.containers.rollout import make_rollout_images
 from tests.lab.installation.debian.manual import manual_script
 from tests.polling import eventually
 
-pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.walk, pytest.mark.timeout(1500), pytest.mark.usefixtures("namespaces")]
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(1500), pytest.mark.usefixtures("namespaces")]
 
 FILES = Path(__file__).with_name("containers") / "stack"
 SERVICES = ("worker", "sentinel", "redis", "db", "backend", "proxy")

@@ -17,7 +17,7 @@ from tests.lab.installation.debian.manual import manual_script
 from tests.plugins.left_out import require_part
 from tests.polling import eventually
 
-pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.walk, pytest.mark.timeout(1200), pytest.mark.usefixtures("namespaces")]
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(1200), pytest.mark.usefixtures("namespaces")]
 
 
 @dataclass

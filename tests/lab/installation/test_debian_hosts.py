@@ -26,7 +26,6 @@ def debian_tree(request: pytest.FixtureRequest) -> Path:
     return require_part(f"Debian {request.param}")
 
 
-@pytest.mark.walk
 @pytest.mark.usefixtures("namespaces")
 def test_three_hosts_are_installed_with_etcd_and_a_least_privileged_user(package: Path) -> None:
     with three_hosts(package, require_part("Debian 12"), "etcd") as hosts:
@@ -41,7 +40,6 @@ def test_three_hosts_are_installed_with_etcd_and_a_least_privileged_user(package
         assert hosts.sql("pg1", "TABLE orders") == "42"
 
 
-@pytest.mark.walk
 def test_three_hosts_are_installed_upgraded_and_rebooted(debian_tree: Path, package: Path, tmp_path: Path) -> None:
     script = manual_script("Three hosts")
     assert len(script.splitlines()) <= MAX_SCRIPT_LINES
@@ -99,7 +97,6 @@ def assert_stopping_the_target_switches_over(hosts: DebianHosts, load: WriteLoad
     assert history(hosts, old)[-1][0] == "switchover"
 
 
-@pytest.mark.walk
 def test_the_package_runs_the_demo(debian_tree: Path, package: Path) -> None:
     with debian_hosts({"db": 11}, debian_tree) as hosts:
         hosts.shell(f"scp {package} db:/tmp/quorate.deb")
@@ -108,7 +105,6 @@ def test_the_package_runs_the_demo(debian_tree: Path, package: Path) -> None:
         assert outcome["lost"] == 0
 
 
-@pytest.mark.walk
 def test_three_nodes_on_one_host_form_a_group_that_survives_a_reboot(debian_tree: Path, package: Path) -> None:
     with debian_hosts({"db": 11}, debian_tree) as hosts:
         hosts.shell(f"scp {package} db:/tmp/quorate.deb")
@@ -127,7 +123,6 @@ def assert_invalid_configuration_fails_the_unit(hosts: DebianHosts) -> None:
     assert hosts.run_on("db", "systemctl show -P ActiveState -P NRestarts quorate-agent@nobody | sort").split() == ["0", "failed"]
 
 
-@pytest.mark.walk
 @pytest.mark.usefixtures("namespaces")
 def test_a_single_postgres_is_adopted_and_never_left_without_its_watchdog(package: Path) -> None:
     """The agent is stopped first, and the lease outlasts the watchdog's stop timeout."""
@@ -150,7 +145,7 @@ def test_a_single_postgres_is_adopted_and_never_left_without_its_watchdog(packag
         assert hosts.run_on("pg1", "systemctl show -P Result quorate-watchdog; pgrep -f bin/postgre[s] || true") == "success"
 
 
-@pytest.mark.walk
+@pytest.mark.parametrize("debian_tree", [pytest.param(12, marks=pytest.mark.smoke), 13], ids="Debian {}".format, indirect=True)
 def test_a_single_redis_keeps_its_keys_over_a_reboot(debian_tree: Path, package: Path) -> None:
     examples = "/usr/share/doc/quorate/config/examples/redis-three-hosts"
     with debian_hosts({"redis1": 11}, debian_tree) as hosts:

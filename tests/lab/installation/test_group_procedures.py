@@ -12,7 +12,7 @@ from tests.lab.installation.debian.manual import manual_script
 from tests.lab.measurement import measures
 from tests.plugins.left_out import require_part
 
-pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.walk, pytest.mark.timeout(1200), pytest.mark.usefixtures("namespaces")]
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(1200), pytest.mark.usefixtures("namespaces")]
 PAGE = "maintenance.md"
 STORED_GROUPS = "ls /var/lib/quorate/pg2/groups | cut -d. -f1 | sort -u; consul kv get -keys quorate/ | grep -v /_ || true"
 

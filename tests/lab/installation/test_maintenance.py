@@ -29,7 +29,7 @@ POSTGRES = 5432
 REDIS = 6379
 SERVERS = {"consul": "consul operator raft list-peers", "etcd": "etcdctl member list"}
 
-pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.walk, pytest.mark.timeout(1800), pytest.mark.usefixtures("namespaces")]
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(1800), pytest.mark.usefixtures("namespaces")]
 
 
 @pytest.mark.parametrize("coordinator", ["consul", "etcd"])

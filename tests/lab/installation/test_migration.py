@@ -15,7 +15,7 @@ from tests.lab.installation.debian.manual import manual_script
 from tests.lab.libraries.applications import SENTINEL_CLIENTS, Applications
 from tests.plugins.left_out import left_out, require_part
 
-pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.walk, pytest.mark.timeout(1200), pytest.mark.usefixtures("namespaces")]
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(1200), pytest.mark.usefixtures("namespaces")]
 
 SETUP_SCRIPT = Path(__file__).with_name("debian") / "before.sh"
 READ_POSTMASTER_PID = "ssh pg1 head -n 3 /var/lib/postgresql/15/main/postmaster.pid"

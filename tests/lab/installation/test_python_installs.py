@@ -14,7 +14,7 @@ from agent import __version__
 from tests.lab.network import ROOT
 from tests.plugins.left_out import require_part
 
-pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.walk, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(900)]
 
 
 def shell(script: str, home: Path) -> str:

@@ -47,6 +47,7 @@ def assert_stopped_cleanly(pods: Pods, name: str) -> None:
     assert "shut down" in pods.run(name, "pg_controldata")
 
 
+@pytest.mark.smoke
 def test_stopping_the_primarys_pod_is_a_switchover_and_all_pods_can_restart_at_once() -> None:
     """They restart with an invalid ConfigMap, and with volumes to which `fsGroup` was applied."""
     with running_pods(all_bin_dirs()[oldest_and_newest()[0]]) as pods:

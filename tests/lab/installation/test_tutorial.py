@@ -14,7 +14,7 @@ from tests.lab.network import ROOT
 from tests.plugins.left_out import require_part
 from tests.polling import eventually
 
-pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.walk, pytest.mark.timeout(1200), pytest.mark.usefixtures("namespaces")]
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(1200), pytest.mark.usefixtures("namespaces")]
 
 WEBHOOK = Path(__file__).with_name("containers") / "stack" / "webhook.py"
 HAS_NO_FINDINGS = "python3 -c 'import json, sys; sys.exit(json.load(sys.stdin)[\"findings\"] or None)'"
@@ -34,6 +34,7 @@ def follow(hosts: DebianHosts, heading: str) -> None:
             hosts.run_on(host, f"set -eu\nWEBHOOK=http://192.0.2.50:9000/\n{script}")
 
 
+@pytest.mark.smoke
 def test_a_monitored_host_becomes_a_group_that_keeps_its_rows_and_its_channel(package: Path, tmp_path: Path) -> None:
     pages = tmp_path / "pages"
     pages.touch()

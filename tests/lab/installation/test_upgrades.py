@@ -24,7 +24,7 @@ from tests.lab.installation.debian.manual import manual_script
 from tests.lab.measurement.polling_connection import now_ns
 from tests.plugins.left_out import left_out, require_part
 
-pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.walk, pytest.mark.timeout(1800), pytest.mark.usefixtures("namespaces")]
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(1800), pytest.mark.usefixtures("namespaces")]
 
 PAGE = "maintenance.md"
 PREPARE = "Prepare a major upgrade"

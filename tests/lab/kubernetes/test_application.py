@@ -18,7 +18,7 @@ from tests.lab.kubernetes.cluster import running_cluster
 from tests.lab.kubernetes.group import START_LIMIT_S, Group, all_pods_are_ready, install
 from tests.polling import eventually
 
-pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.walk, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(1200)]
 
 MAX_SAMPLES = 10_000
 

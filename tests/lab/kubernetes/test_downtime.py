@@ -15,7 +15,7 @@ from tests.lab.kubernetes.group import Group, install, wait_until_whole
 from tests.lab.kubernetes.writer import writing
 from tests.polling import WAIT_LIMIT_S, eventually
 
-pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.walk, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(1200)]
 
 
 @pytest.fixture(scope="module", params=["consul", "etcd"])

@@ -15,7 +15,7 @@ from tests.lab.kubernetes.writer import writing
 from tests.polling import eventually
 from tests.servers.kubernetes import MANIFESTS, manifests
 
-pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.walk, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(1200)]
 
 DNS_OUTAGE_S = 45
 """Longer than the 30 s for which HAProxy keeps an address by default."""

@@ -19,7 +19,7 @@ from tests.lab.libraries.applications import PAGE, SENTINEL_CLIENTS, Application
 from tests.lab.scenario import parse
 from tests.polling import eventually, limit_s
 
-pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.walk, pytest.mark.timeout(900), pytest.mark.usefixtures("namespaces")]
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(900), pytest.mark.usefixtures("namespaces")]
 
 MEMBERS = "192.0.2.11,192.0.2.12,192.0.2.13"
 VIP = "192.0.2.100"

@@ -1,4 +1,6 @@
-about: The agent of the primary is frozen for 60 s. A longer form of agent_frozen.
+about: >-
+  The primary's agent is frozen for 60 s. The watchdog fences at the deadline, and another member takes over after takeover_wait. When the
+  agent resumes, it finds its lease expired and follows the new leader.
 start: {leader: h1, coordinator_leader: h2}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
 steps:

@@ -1,8 +1,7 @@
 about: >-
-  Version 0.3.0 runs a group under a write load. It manages a setting and a pg_hba rule, takes a backup, records a failed check and
-  silences it. One host after the other is upgraded, and the primary changes in both directions while the versions are mixed. This version
-  then uses everything that was stored. It needs a clone with its history.
-coordinator: {type: consul}  # the release supports no other
+  The last release, or the commit in the environment variable RELEASE, runs a group under a write load. It manages a setting and a pg_hba
+  rule, takes a backup, records a failed check and silences it. One host after the other is upgraded, and the primary changes in both
+  directions while the versions are mixed. This version then uses everything that was stored. It needs a clone with its history.
 start: {leader: h1, coordinator_leader: h2}
 group:
   durability: sync
@@ -12,7 +11,7 @@ backups: true
 before:
   - host: h2
     shell: |
-      start_with_release d074b9e1
+      start_with_release ${RELEASE:-526c6d39}
       mkdir $LAB/site
       touch $LAB/site/page
       setsid python -m http.server -d $LAB/site 8001 < /dev/null &> /dev/null &

@@ -12,6 +12,8 @@ from actions import netfilter, netlink_messages
 from actions.netfilter import Hook, Netfilter, NetfilterError
 from tests.servers.network_namespace import own_network, ruleset
 
+pytestmark = pytest.mark.smoke
+
 TABLE = "quorate_t"
 
 

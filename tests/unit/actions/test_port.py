@@ -19,6 +19,8 @@ from actions.port import MIN_LEASE_MS, Port, PortExpired, PortFilter, PortFilter
 from tests.polling import eventually
 from tests.servers.network_namespace import own_network, ruleset
 
+pytestmark = pytest.mark.smoke
+
 PEERS = (ip_address("192.0.2.2"), ip_address("2001:db8::2"))
 VIPS = (ip_address("192.0.2.100"),)
 LONG_MS = 60_000

@@ -62,6 +62,7 @@ async def test_hosts_configured_resolvers_are_tried_in_order(server: BindServer,
     """A silent server delays every client, so it is reported even though the next one responds."""
     monkeypatch.setattr("checks.dns.PORT", server.port)
     monkeypatch.setattr(dns.resolver, "Resolver", lambda: SimpleNamespace(nameservers=["127.0.0.2", server.address]))
+    monkeypatch.setattr("checks.network.Progress.elapsed_s", 0.0)  # a stall must not use up the second server's share
     result = await probe(6.0, name=NAME, slow_after="60s")
     assert (result.status, "127.0.0.2 is not responding" in result.sentence) == (Status.DEGRADED, True), result.sentence
 

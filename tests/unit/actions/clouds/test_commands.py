@@ -23,6 +23,8 @@ from tests.unit.actions.clouds.entries import PG1, REFUSING_GUARD, endpoint_of, 
 from tests.unit.actions.netns import ip, veth_pair
 from tests.unit.agent.watchdog.conftest import close_netlink_socket
 
+pytestmark = pytest.mark.smoke
+
 ADDRESS = "203.0.113.10/24"
 IN_A_CLOUD = {"up": "touch here", "check": "test -e here"}
 ON_THE_HOST = {

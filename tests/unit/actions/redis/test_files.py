@@ -23,6 +23,7 @@ from actions.redis.files import (
     seal,
 )
 from actions.redis.process import Process, recorded_process
+from tests.plugins.left_out import left_out
 
 
 @pytest.mark.parametrize(
@@ -61,11 +62,14 @@ def test_sealing_preserves_the_config_files_other_lines_mode_and_symlink(tmp_pat
 SEAL_SCRIPT = "import pathlib, sys; from actions.redis.files import seal; seal(pathlib.Path(sys.argv[1]))"
 
 
+@pytest.mark.smoke
 def test_bind_mounted_file_is_sealed_in_place(tmp_path: Path) -> None:
     """A container's redis.conf is often a bind mount, which a rename cannot replace."""
     file = tmp_path / "redis.conf"
     file.write_bytes(b"# caf\xe9\nreplicaof 192.0.2.1 6379\nport 1\n# much that is no longer there afterwards")
     unshare = ["/usr/bin/unshare", "--mount", *(() if os.geteuid() == 0 else ("--map-root-user",))]
+    if subprocess.run([*unshare, "true"], check=False, capture_output=True, timeout=240).returncode:
+        left_out("no mount namespaces: a file that is a mount point", "run the tests as root of the host")
     script = ["sh", "-c", 'mount --bind "$4" "$4" && exec "$@"', "sh", sys.executable, "-c", SEAL_SCRIPT, str(file)]
     subprocess.run([*unshare, *script], check=True, timeout=240, cwd=Path(__file__).parents[4])
     assert file.read_bytes() == b"# caf\xe9\nport 1\n# much that is no longer there afterwards\nreplicaof 127.0.0.1 0\n"

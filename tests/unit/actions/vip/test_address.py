@@ -16,6 +16,8 @@ from actions.vip.interfaces import Link
 from tests.guards import GUARD
 from tests.unit.actions.netns import ip, veth_pair
 
+pytestmark = pytest.mark.smoke
+
 IPV4_VIP = Vip(ip_interface("192.0.2.100/24"))
 IPV6_VIP = Vip(ip_interface("2001:db8::64/64"), "near")
 BOTH_FAMILIES = pytest.mark.parametrize("vip", [IPV4_VIP, IPV6_VIP], ids=["ipv4", "ipv6"])

@@ -14,6 +14,8 @@ from actions.vip.options import KeepalivedVipOptions
 from tests.guards import GUARD
 from tests.unit.actions.netns import ip, veth_pair
 
+pytestmark = pytest.mark.smoke
+
 ADDRESS = "192.0.2.100/24"
 
 

@@ -14,6 +14,8 @@ from actions.vip.link import PROBE_WAITS_S, announce, probe_for_conflict
 from actions.vip.packets import arp_announcements, neighbour_announcement
 from tests.unit.actions.netns import veth_pair
 
+pytestmark = pytest.mark.smoke
+
 MAC = bytes.fromhex("020000000001")
 OTHER_MAC = bytes.fromhex("020000000002")
 VIP = IPv4Address("192.0.2.100")

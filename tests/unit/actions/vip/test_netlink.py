@@ -12,6 +12,8 @@ from actions.vip.interfaces import assignments_of
 from actions.vip.netlink import open_netlink
 from tests.unit.actions.netns import ip, veth_pair
 
+pytestmark = pytest.mark.smoke
+
 VIP6 = ip_interface("2001:db8::64/64")
 
 

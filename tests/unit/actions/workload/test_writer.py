@@ -20,7 +20,7 @@ from actions.workload.redis import RedisServer
 from actions.workload.writer import Server, Writer
 from agent.demo.throwaway_postgres import free_port
 from agent.toolkit import resolver
-from agent.toolkit.clock import SystemClock
+from tests.plugins.steady_clock import LoopClock
 from tests.polling import eventually_async
 from tests.servers.postgres import PostgresServer
 
@@ -37,7 +37,7 @@ def ledger(*times: float) -> Ledger:
 
 @contextlib.asynccontextmanager
 async def running(*servers: Server, timeout_s: float = 30.0) -> AsyncIterator[Writer]:
-    writer = Writer(servers, 0.001, SystemClock())
+    writer = Writer(servers, 0.001, LoopClock())
     writer.connect_timeout_s = writer.write_timeout_s = timeout_s
     task = asyncio.create_task(writer.run())
     try:
@@ -123,7 +123,7 @@ async def test_only_successful_http_requests_are_acknowledged_and_write_ids_are_
 @pytest.mark.extended
 async def test_writer_reports_acknowledged_rows_that_are_no_longer_in_the_table(postgres: PostgresServer) -> None:
     servers = (SERVERS["postgres"]("127.0.0.1", free_port()), *servers_of(postgres.socket_dsn()))
-    await Writer(servers, 1, SystemClock()).reset()
+    await Writer(servers, 1, LoopClock()).reset()
     async with running(*servers) as writer:
         await eventually_async(lambda: len(writer.ledger.acknowledged) >= 5)
         assert await writer.missing() == ()
@@ -136,7 +136,7 @@ async def test_writer_reports_acknowledged_rows_that_are_no_longer_in_the_table(
 
 
 async def test_writer_abandons_only_a_few_connections_to_a_slow_server(postgres: PostgresServer) -> None:
-    await Writer(servers_of(postgres.socket_dsn()), 1, SystemClock()).reset()
+    await Writer(servers_of(postgres.socket_dsn()), 1, LoopClock()).reset()
     postgres.psql("CREATE FUNCTION stall() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(0.2); RETURN NEW; END'")
     postgres.psql("CREATE TRIGGER stall BEFORE INSERT ON quorate_drill FOR EACH ROW EXECUTE FUNCTION stall()")
     async with running(*servers_of(postgres.socket_dsn())) as writer:

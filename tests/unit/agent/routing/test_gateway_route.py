@@ -13,6 +13,8 @@ from tests.guards import GUARD
 from tests.polling import eventually
 from tests.unit.actions.netns import ip, veth_pair
 
+pytestmark = pytest.mark.smoke
+
 IPV4_VIP = Vip(ip_interface("192.0.2.100/24"), "near", "near:db")
 IPV6_VIP = Vip(ip_interface("2001:db8::64/64"), "near")
 GATEWAYS = {4: "192.0.2.254", 6: "2001:db8::fe"}

@@ -18,6 +18,7 @@ VIP = "127.0.0.100/32"
 
 
 @pytest.mark.parametrize("is_removed", [True, False], ids=["the agent gives it up", "another member holds it"])
+@pytest.mark.smoke
 def test_sockets_of_an_expired_address_are_closed_only_when_it_is_lost_for_good(is_removed: bool) -> None:
     async def run() -> None:
         connections = VipConnections("main", [VIP], ["pg2"], None, SystemClock())

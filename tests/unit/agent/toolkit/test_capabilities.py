@@ -41,6 +41,7 @@ json.dump(seen, sys.stdout)
 """
 
 
+@pytest.mark.smoke
 def test_children_inherit_only_capabilities_that_are_explicitly_passed_on() -> None:
     if shutil.which("unshare") is None or subprocess.run([*NAMESPACE, "true"], capture_output=True, check=False).returncode != 0:
         left_out("no user namespaces: whether children inherit capabilities", "allow unprivileged user namespaces, or run as root")

@@ -112,6 +112,7 @@ def test_only_credentials_count_among_variables_and_headers() -> None:
 @pytest.mark.parametrize(
     "piece", ["://a:", "http://", "--", "token='", 'token":"', "token: a", "token>", "basic ", ">>> 'user ", "http://?"]
 )
+@pytest.mark.extended
 def test_repetitive_text_is_masked_quickly(piece: str) -> None:
     started_s = time.process_time()
     mask(piece * (4000 // len(piece)) + "?</")

@@ -12,6 +12,8 @@ import pytest
 from agent.toolkit.priority import NICENESS
 from tests.plugins.left_out import left_out
 
+pytestmark = pytest.mark.smoke
+
 SCRIPT = """
 import os, resource, subprocess, threading
 from agent.toolkit.priority import high_priority

@@ -42,6 +42,7 @@ def test_address_assigned_to_this_host_is_detected(text: str, is_local: bool) ->
 
 
 @pytest.mark.parametrize(("text", "flags"), [("192.0.2.100/24", ()), ("192.0.2.100/32", ()), ("2001:db8::100/64", ("nodad",))])
+@pytest.mark.smoke
 def test_secondary_address_in_the_same_network_is_detected_and_removed(text: str, flags: tuple[str, ...]) -> None:
     """A VIP is such an address."""
     with veth_pair():
@@ -54,6 +55,7 @@ def test_secondary_address_in_the_same_network_is_detected_and_removed(text: str
         close_netlink_socket()
 
 
+@pytest.mark.smoke
 def test_ipv6_address_is_removed_whatever_its_prefix_length() -> None:
     """keepalived assigns it as /128."""
     with veth_pair():

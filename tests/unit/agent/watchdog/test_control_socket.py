@@ -189,7 +189,7 @@ def _connect_as_user_nobody(server: SocketServer) -> None:
             os._exit(0 if b"forbidden" in client.recv(1000) else 2)
         finally:
             os._exit(3)
-    deadline = time.monotonic() + 10
+    deadline = time.monotonic() + WAIT_LIMIT_S
     exited_pid = 0
     status = 0
     while not exited_pid and time.monotonic() < deadline:

@@ -15,6 +15,7 @@ import pytest
 from agent.watchdog import evidence
 from agent.watchdog.evidence import DbState, control_state, is_in_production, is_postmaster_alive, is_writable
 from agent.watchdog.process import service_pids, title_of
+from tests.polling import WAIT_LIMIT_S
 
 UID = os.getuid()
 StartProcess = Callable[[str], int]
@@ -39,7 +40,7 @@ def start_process(tmp_path: Path) -> Iterator[StartProcess]:
             child = subprocess.Popen([title, "60"], executable="/bin/sleep", cwd=tmp_path)
             stack.callback(child.wait)
             stack.callback(child.kill)
-            deadline = time.monotonic() + 5
+            deadline = time.monotonic() + WAIT_LIMIT_S
             while title_of(child.pid) != title or child.pid not in service_pids(str(tmp_path), UID):
                 assert time.monotonic() < deadline
             return child.pid

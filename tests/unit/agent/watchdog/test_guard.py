@@ -136,11 +136,12 @@ def test_passed_deadline_kills_the_service_and_keeps_it_read_only(
 ) -> None:
     assert enforcer.register(registration(data_dir)) == Done()
     assert store.groups == {"g": Target(str(data_dir), UID, 0.5)}
-    assert isinstance(arm(enforcer, 2), Acknowledged)
-    start_process(data_dir)
-    enforcer.enforce()
-    assert len(service_pids(str(data_dir), UID)) == 1
-    assert phase(enforcer) == "armed"
+    with time_stops_at(host.read_clocks()):
+        assert isinstance(arm(enforcer, 0.2), Acknowledged)
+        start_process(data_dir)
+        enforcer.enforce()
+        assert len(service_pids(str(data_dir), UID)) == 1
+        assert phase(enforcer) == "armed"
     enforce_until(enforcer, lambda: phase(enforcer) == "held")
     assert service_pids(str(data_dir), UID) == ()
     assert ["the lease expired (epoch 1" in line and "1 processes" in line for line in store.lines] == [True]

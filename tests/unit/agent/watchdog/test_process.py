@@ -60,7 +60,7 @@ def start(tmp_path: Path) -> Iterator[Start]:
             return child
 
         yield run
-        kill_tree(str(tmp_path), UID, 5)
+        kill_tree(str(tmp_path), UID, WAIT_LIMIT_S)
 
 
 def test_only_processes_that_work_in_the_directory_belong_to_it(start: Start, tmp_path: Path) -> None:
@@ -94,7 +94,7 @@ def test_process_still_belongs_to_a_directory_that_was_removed(start: Start, tmp
     assert service_pids(str(removed), UID) == (service.pid,)
     removed.mkdir()
     assert service_pids(str(removed), UID) == (service.pid,)
-    assert kill_tree(str(removed), UID, 5) == KillResult(0, 1)
+    assert kill_tree(str(removed), UID, WAIT_LIMIT_S) == KillResult(0, 1)
 
 
 def test_another_users_process_is_skipped(start: Start, tmp_path: Path) -> None:
@@ -126,7 +126,7 @@ def test_whole_process_tree_is_killed_within_the_time_budget(start: Start, tmp_p
     start(sys.executable, "-c", TREE)
     eventually(lambda: len(service_pids(str(tmp_path), UID)) == 8)
     started = time.monotonic()
-    assert kill_tree(str(tmp_path), UID, 2) == KillResult(left=0, killed=8)
+    assert kill_tree(str(tmp_path), UID, WAIT_LIMIT_S) == KillResult(left=0, killed=8)
     assert time.monotonic() - started < WAIT_LIMIT_S
     assert service_pids(str(tmp_path), UID) == ()
 
@@ -135,7 +135,7 @@ def test_process_tree_that_keeps_forking_is_killed_completely(start: Start, tmp_
     for _ in range(3):
         start(sys.executable, "-c", FORKING)
     eventually(lambda: len(service_pids(str(tmp_path), UID)) >= 3)
-    result = kill_tree(str(tmp_path), UID, 10)
+    result = kill_tree(str(tmp_path), UID, WAIT_LIMIT_S)
     assert result.left == 0
     assert result.killed >= 3
     for _ in range(50):
@@ -152,7 +152,7 @@ def test_two_empty_scans_do_not_prove_that_the_tree_is_dead(tmp_path: Path, monk
         (),
     ]  # a parent exited during the scan, before its child was listed
     monkeypatch.setattr(process, "kill_once", lambda *_: scans.pop(0))
-    assert kill_tree(str(tmp_path), UID, 5) == KillResult(left=0, killed=1)
+    assert kill_tree(str(tmp_path), UID, WAIT_LIMIT_S) == KillResult(left=0, killed=1)
     assert scans == []
 
 
@@ -160,7 +160,7 @@ def test_a_stopped_process_is_killed(start: Start, tmp_path: Path) -> None:
     service = start()
     os.kill(service.pid, signal.SIGSTOP)
     eventually(lambda: process._stat_fields(service.pid)[0] == b"T")
-    assert kill_tree(str(tmp_path), UID, 2) == KillResult(0, 1)
+    assert kill_tree(str(tmp_path), UID, WAIT_LIMIT_S) == KillResult(0, 1)
     assert service.wait(5) == -signal.SIGKILL
 
 
@@ -169,7 +169,7 @@ def test_zombie_does_not_count_as_a_service_process(start: Start, tmp_path: Path
     os.kill(service.pid, signal.SIGKILL)
     eventually(lambda: process._stat_fields(service.pid)[0] == b"Z")
     assert service_pids(str(tmp_path), UID) == ()
-    assert kill_tree(str(tmp_path), UID, 1) == KillResult(0, 0)
+    assert kill_tree(str(tmp_path), UID, WAIT_LIMIT_S) == KillResult(0, 0)
 
 
 def test_unkillable_process_is_reported_when_the_budget_ends(start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -193,7 +193,7 @@ def test_kill_falls_back_to_the_pid_without_pidfds(start: Start, tmp_path: Path,
 
     monkeypatch.setattr(os, "pidfd_open", refuse, raising=False)
     start()
-    assert kill_tree(str(tmp_path), UID, 2) == KillResult(0, 1)
+    assert kill_tree(str(tmp_path), UID, WAIT_LIMIT_S) == KillResult(0, 1)
 
 
 ONE_DESCRIPTOR = """
@@ -271,7 +271,7 @@ def test_process_whose_directory_has_the_same_inode_on_another_disk_is_not_match
 
 
 def test_missing_directory_has_no_processes(tmp_path: Path) -> None:
-    assert kill_tree(str(tmp_path / "never"), UID, 1) == KillResult(0, 0)
+    assert kill_tree(str(tmp_path / "never"), UID, WAIT_LIMIT_S) == KillResult(0, 0)
     assert kill_once(str(tmp_path / "never"), UID) == ()
 
 

@@ -159,11 +159,15 @@ def assert_fences_in_time(watchdog: WatchdogProcess, data_dir: Path, disturb: Ca
 
 
 @pytest.mark.parametrize("name", TERMINATING_SIGNALS)
+@pytest.mark.extended
+@pytest.mark.smoke
 def test_watchdog_fences_in_time_after_any_signal(start: Start, tmp_path: Path, name: str) -> None:
     watchdog = start()
     assert_fences_in_time(watchdog, tmp_path / "data", lambda: watchdog.process.send_signal(getattr(signal, name)))
 
 
+@pytest.mark.extended
+@pytest.mark.smoke
 def test_watchdog_survives_the_loss_of_its_controlling_terminal(start: Start, tmp_path: Path) -> None:
     """The kernel sends SIGHUP, and every write to the log fails from then on."""
     controller, terminal = os.openpty()
@@ -180,6 +184,8 @@ def test_watchdog_survives_the_loss_of_its_controlling_terminal(start: Start, tm
 
 
 @pytest.mark.parametrize("has_reader", [True, False])
+@pytest.mark.extended
+@pytest.mark.smoke
 def test_blocked_log_does_not_delay_a_fence(start: Start, tmp_path: Path, has_reader: bool) -> None:
     """The log is a pipe that is either full or has no reader."""
     read_fd, write_fd = os.pipe()
@@ -234,6 +240,8 @@ def test_exit_signal_is_handled_as_soon_as_the_socket_listens(tmp_path: Path) ->
     assert (result.returncode, "exiting on request" in result.stderr) == (0, True), result.stderr
 
 
+@pytest.mark.extended
+@pytest.mark.smoke
 def test_watchdog_defers_its_exit_until_it_has_fenced_an_armed_service(start: Start, busy_data_dir: Path) -> None:
     watchdog = start()
     with watchdog.client:
@@ -277,6 +285,8 @@ def test_corrupt_groups_file_does_not_prevent_the_start(start: Start, tmp_path: 
     assert "no service is guarded" in watchdog.log.read_text()
 
 
+@pytest.mark.extended
+@pytest.mark.smoke
 def test_watchdog_exits_when_its_directory_is_gone_and_nothing_is_armed(start: Start, tmp_path: Path) -> None:
     watchdog = start()
     watchdog.ask(Register("g", str(tmp_path / "data"), UID, 0.5))
@@ -309,6 +319,8 @@ sys.exit(watchdog.main(["--state-dir", {str(tmp_path)!r}]))
         assert process.wait(10) == 0
 
 
+@pytest.mark.extended
+@pytest.mark.smoke
 def test_restarted_watchdog_continues_a_pause(start: Start, busy_data_dir: Path) -> None:
     first = start()
     child = service_pids(str(busy_data_dir), UID)[0]
@@ -344,6 +356,8 @@ def read_keepalives(read_fd: int) -> bytes:
     return b""
 
 
+@pytest.mark.extended
+@pytest.mark.smoke
 def test_keepalives_stop_before_a_lease_expires_and_resume_after_the_fence(start: Start, tmp_path: Path) -> None:
     watchdog = start()
     device = tmp_path / "watchdog"

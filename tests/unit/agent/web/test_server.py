@@ -19,6 +19,7 @@ from agent.toolkit.errors import QuorateError
 from agent.web import connections, server
 from agent.web.access import Access
 from agent.web.server import make_app, serve
+from tests.polling import WAIT_LIMIT_S
 from tests.unit.agent.web.fake_agent import FakeAgent, http_request, serving
 
 
@@ -122,7 +123,7 @@ def read_slowly(client: socket.socket) -> int:
     """Read one byte at a time until the server disconnects, and return the number of bytes received."""
     import time  # noqa: PLC0415 - only used here
 
-    deadline_s = time.monotonic() + 5
+    deadline_s = time.monotonic() + WAIT_LIMIT_S
     total = 0
     while time.monotonic() < deadline_s:
         try:

@@ -18,8 +18,9 @@ from agent.coordination.consul.client import ConsulClient
 from agent.coordination.consul.requests import get_key, list_keys, transaction
 from agent.coordination.coordinator import Committed, Refused
 from agent.decision.transaction import Operation, Verb
-from agent.toolkit.clock import Clock, SystemClock
+from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
+from tests.plugins.steady_clock import LoopClock
 from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.unit.agent.coordination.scripted_server import DISCONNECT, GARBAGE, HANG, Reply, ScriptedServer, scripted_server
 from tests.unit.agent.reporting.samples import ManualClock
@@ -42,7 +43,7 @@ async def make_client() -> AsyncIterator[MakeClient]:
 
     def make(*servers: ScriptedServer | str, token: str | None = None, clock: Clock | None = None) -> ConsulClient:
         urls = tuple(server if isinstance(server, str) else server.url for server in servers)
-        clients.append(ConsulClient(urls, Access(ConsulConfig(urls, token=token)), clock or SystemClock()))
+        clients.append(ConsulClient(urls, Access(ConsulConfig(urls, token=token)), clock or LoopClock()))
         return clients[-1]
 
     yield make

@@ -17,11 +17,11 @@ from agent.coordination.consul.access import Access, ConsulConfig
 from agent.coordination.consul.coordinator import ConsulCoordinator
 from agent.coordination.coordinator import Committed
 from agent.decision.transaction import Operation, Verb
-from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.tls import Tls as ClientTls
 from tests.lab.servers.consul.consul import Acl, ConsulCluster, ConsulServer, Tls, free_loopback_addresses, loopback_cluster
 from tests.plugins.left_out import require_part
+from tests.plugins.steady_clock import LoopClock
 from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.unit.agent.coordination.scripted_server import HANG, Reply, scripted_server
 
@@ -42,7 +42,7 @@ async def connect() -> AsyncIterator[Connect]:
 
     def make(*urls: str, **options: object) -> ConsulCoordinator:
         config = ConsulConfig(urls, **options)  # type: ignore[arg-type]
-        coordinators.append(ConsulCoordinator(config, Access(config), SystemClock()))
+        coordinators.append(ConsulCoordinator(config, Access(config), LoopClock()))
         return coordinators[-1]
 
     yield make

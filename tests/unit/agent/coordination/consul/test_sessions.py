@@ -15,12 +15,12 @@ from agent.coordination.consul.client import ConsulClient
 from agent.coordination.consul.coordinator import ConsulCoordinator
 from agent.coordination.consul.requests import create_session, session_exists
 from agent.coordination.consul.sessions import NAME_PREFIX, Sessions
-from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.machine import machine_id
 from agent.toolkit.processes import ProcessIdentity, current_process
 from tests.lab.servers.consul.consul import ConsulCluster, loopback_cluster
 from tests.plugins.left_out import require_part
+from tests.plugins.steady_clock import LoopClock
 from tests.polling import eventually_async, holds_async
 from tests.unit.agent.coordination.scripted_server import HANG, Reply, scripted_server
 
@@ -46,7 +46,7 @@ async def connect() -> AsyncIterator[Connect]:
     opened: list[tuple[ConsulClient, Sessions]] = []
 
     async def make(url: str, nonce: str = "n1") -> tuple[ConsulClient, Sessions]:
-        client = ConsulClient((url,), Access(ConsulConfig((url,))), SystemClock())
+        client = ConsulClient((url,), Access(ConsulConfig((url,))), LoopClock())
         opened.append((client, Sessions(client, nonce)))
         return opened[-1]
 
@@ -116,7 +116,7 @@ async def test_sessions_of_another_prefix_are_not_destroyed(cluster: ConsulClust
 
     def coordinator(prefix: str) -> ConsulCoordinator:
         config = ConsulConfig((cluster.urls[0],), prefix)
-        return ConsulCoordinator(config, Access(config), SystemClock())
+        return ConsulCoordinator(config, Access(config), LoopClock())
 
     with monkeypatch.context() as patch:
         patch.setattr(consul_session, "current_process", lambda: replace(current_process(), boot="another boot"))

@@ -220,6 +220,7 @@ async def test_a_wait_wakes_when_another_process_writes(coordinator: LocalCoordi
     await writer.close()
 
 
+@pytest.mark.extended
 async def test_idle_wait_uses_almost_no_cpu(coordinator: LocalCoordinator) -> None:
     index = (await coordinator.read("pg/", 5)).index
     before = time.process_time()

@@ -14,11 +14,11 @@ from agent.configuration.instances import Sentinel
 from agent.engines.sentinel.names import MemberNames
 from agent.engines.sentinel.rules import PollOutcome, SentinelView
 from agent.engines.sentinel.watch import SentinelWatch, login_of, parse_switch_master, view_of
-from agent.toolkit.clock import SystemClock
 from agent.toolkit.instant import Instant
 from agent.toolkit.redis_client import load_redis
 from checks.redis.client import Login
 from checks.sentinel.facts import InstanceFacts, SentinelFacts
+from tests.plugins.steady_clock import LoopClock
 from tests.polling import eventually_async
 from tests.servers.misbehaving import answering, hung, refused
 
@@ -58,7 +58,7 @@ def test_unreadable_password_file_falls_back_to_no_credentials() -> None:
 async def running_watch(port: int) -> AsyncIterator[SentinelWatch]:
     await load_redis()
     settings = Sentinel(sentinels=(f"127.0.0.1:{port}",), every=0.05)
-    watch = SentinelWatch(settings.sentinels[0], settings, SystemClock(), lambda: None, lambda _: None, lambda: 0.05, MemberNames(()))
+    watch = SentinelWatch(settings.sentinels[0], settings, LoopClock(), lambda: None, lambda _: None, lambda: 0.05, MemberNames(()))
     task = asyncio.create_task(watch.run())
     try:
         yield watch

@@ -17,10 +17,10 @@ from agent.engines.contract import SupportsHealthChecks
 from agent.engines.service.adapter import ServiceAdapter
 from agent.engines.service.processes import target_of
 from agent.engines.service.rules import FIXED_POSITION
-from agent.toolkit.clock import SystemClock
 from agent.watchdog.deadline import TargetKind
 from agent.watchdog.targets import pids_of
 from checks.base import Status
+from tests.plugins.steady_clock import LoopClock
 from tests.polling import eventually
 
 
@@ -48,7 +48,7 @@ def make_adapter(tmp_path: Path, adapters: list[ServiceAdapter], runs: str, **op
     directory = tmp_path / "own"
     directory.mkdir(exist_ok=True)
     section = ServiceSection.model_validate({"runs": runs, "program": ["/bin/sleep", "60"], "directory": directory, **options})
-    adapters.append(ServiceAdapter(section, target_of(section, 0.5), tmp_path / "g.leads", SystemClock()))
+    adapters.append(ServiceAdapter(section, target_of(section, 0.5), tmp_path / "g.leads", LoopClock()))
     return adapters[-1]
 
 

@@ -77,6 +77,7 @@ class RemoteDockerEngine(DockerEngine):
 async def test_singleton_container_that_the_watchdog_cannot_see_is_killed_and_refused(tmp_path: Path) -> None:
     engine = RemoteDockerEngine()
     container = ServiceContainer("job", engine, tmp_path / "link", 0.5, is_leader_only=True)
+    container.target = container.target._replace(uid=os.geteuid())  # as if this user had CAP_KILL
     for _ in range(2):
         with pytest.raises(ActionError, match="processes are not visible"):
             await container.start(1.0)

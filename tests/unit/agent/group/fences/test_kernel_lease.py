@@ -29,6 +29,8 @@ from tests.polling import eventually_async
 from tests.servers.network_namespace import own_network, ruleset
 from tests.unit.agent.node_harness import SPEC, NodeHarness, ShiftedClock, first_record, node_harness
 
+pytestmark = pytest.mark.smoke
+
 PORT = 5432
 
 

@@ -244,8 +244,8 @@ async def main():
     clock = SystemClock()
     client = watchdog_client.WatchdogClient(Path({str(state_dir)!r}), clock)
     await client.connect(spawn=True)
-    await client.register("g", Path("/nowhere/data"), 1, 0.5)
-    await client.hand_over("g", 1, clock.now().after(60), "n", 1)
+    await client.register("g", Path("/nowhere/data"), os.getuid(), 0.5)
+    await client.hand_over("g", 1, clock.now().after(600), "n", {WAIT_LIMIT_S})
     os.kill(os.getpid(), 9)
 asyncio.run(main())
 """

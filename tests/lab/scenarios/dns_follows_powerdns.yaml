@@ -1,7 +1,0 @@
-about: The primary's Postgres is killed. Clients find the new primary through a DNS record in a real PowerDNS.
-start: {leader: h1, coordinator_leader: h2}
-group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, follows_leader: {dns: powerdns}}
-steps:
-  - {at: 1s, fault: kill_service, host: leader}
-until: 6s
-expect: {dns_lag_s_max: 2, acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 1}

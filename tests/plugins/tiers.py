@@ -1,0 +1,83 @@
+"""Selects the tests of a run, and their number of workers.
+
+A bare `pytest` runs the default tier, as `make test` does. `--smoke` and `--shard NAME` select the others. A file or directory below tests/
+that is named without any of these runs all its tests.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from itertools import chain, groupby, islice
+from pathlib import Path
+
+import pytest
+
+from tests.shards import SHARDS, shard_of
+
+TESTS = Path(__file__).resolve().parents[1]
+DEFAULT_TESTS = "not extended"
+MAX_WORKERS = 4
+WORKERS_PER_CORE = 2
+"""Many tests wait for a server."""
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--default", action="store_true", help="run only the tests of make test, even in a named file or directory")
+    parser.addoption("--smoke", action="store_true", help="run the tests of make smoke")
+    parser.addoption("--shard", choices=SHARDS, metavar="NAME", help="run one shard of make test-all")
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_cmdline_main(config: pytest.Config) -> None:
+    """Set the tier's options before xdist reads them. Its workers parse the command line again, and do the same."""
+    option = config.option
+    is_bare = not option.markexpr and all(Path(argument).resolve() in (TESTS, TESTS.parent) for argument in config.args)
+    if option.shard:
+        workers = SHARDS[option.shard].workers
+        option.ignore = [*(option.ignore or ()), str(TESTS / "bench")]
+        option.timeout = option.timeout or SHARDS[option.shard].timeout_s
+    elif option.smoke:
+        workers = 1
+        option.markexpr = "smoke"
+    elif option.default or is_bare:
+        workers = min(MAX_WORKERS, WORKERS_PER_CORE * len(os.sched_getaffinity(0)))
+        option.default = True
+        option.markexpr = f"{DEFAULT_TESTS} and ({option.markexpr})" if option.markexpr else DEFAULT_TESTS
+        option.ignore = [*(option.ignore or ()), str(TESTS / "tidy")]
+    else:
+        return
+    if hasattr(config, "workerinput"):
+        return
+    if option.numprocesses is None and not option.usepdb and option.capture != "no":
+        option.numprocesses = workers
+    if option.numprocesses and option.dist == "no":
+        option.dist = "worksteal"
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Do not even import a file that has no test of the tier."""
+    if not collection_path.match("test_*.py"):
+        return None
+    text = collection_path.read_text(encoding="utf-8")
+    is_extended = re.search(r"^pytestmark.*mark\.extended", text, re.MULTILINE) is not None
+    return (config.option.default and is_extended) or (config.option.smoke and "mark.smoke" not in text) or None
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    if config.option.shard:
+        items[:] = [item for item in items if shard_of(item.nodeid) == config.option.shard]
+    if (workers := int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))) > 1:
+        items[:] = _slow_tests_first(items, workers)
+
+
+def _slow_tests_first(items: list[pytest.Item], workers: int) -> list[pytest.Item]:
+    """Begin each worker's share with slow tests, so that none of them runs alone at the end. xdist gives out equal, consecutive shares."""
+    slow_files = [list(group) for _, group in groupby((item for item in items if item.get_closest_marker("slow")), lambda item: item.path)]
+    quick = (item for item in items if not item.get_closest_marker("slow"))
+    ordered: list[pytest.Item] = []
+    for worker in range(workers):
+        ordered += chain.from_iterable(slow_files[worker::workers])
+        ordered += islice(quick, max(0, (len(items) // workers + 1) * (worker + 1) - len(ordered)))
+    return [*ordered, *quick]

@@ -1,0 +1,79 @@
+"""The shards of `make test-all`. Each is meant to take at most 30 minutes on two cores. `python -m tests.shards` lists their names.
+
+A test belongs to the first shard with a glob that matches its ID below tests/. The last shard takes the rest, so no test can be forgotten.
+Standard library only.
+"""
+
+from __future__ import annotations
+
+import sys
+from fnmatch import fnmatchcase
+from typing import NamedTuple
+
+
+class Shard(NamedTuple):
+    """Only a shard whose tests start no group of agents has more than one worker."""
+
+    globs: tuple[str, ...]
+    workers: int = 1
+    timeout_s: float | None = None
+    """The limit for one test, instead of that in pyproject.toml."""
+
+
+def _below(directory: str, patterns: str, workers: int = 1) -> Shard:
+    return Shard(tuple(f"{directory}{pattern}*" for pattern in patterns.split()), workers)
+
+
+def _scenarios(patterns: str) -> Shard:
+    return _below("lab/test_failures.py::test_scenario?", patterns)
+
+
+SHARDS = {
+    "unit": _below("", "unit/ scenarios/ snapshots/ forecasts/ tidy/", workers=2),
+    "mutants": Shard(("simulation/test_mutants*",), workers=2, timeout_s=1800),
+    "simulation": Shard(("simulation/*",), workers=2, timeout_s=1800),
+    "contract": _below("", "contract/"),
+    "postgres-1": _below("integration/postgres/test_", "[a-l]"),
+    "postgres-2": _below("integration/", "postgres/"),
+    "redis": _below("integration/", "redis/"),
+    "restores": _below("integration/backups/test_", "restore staging"),
+    "backups": _below("integration/", "backups/"),
+    "jobs": _below("integration/", "jobs/"),
+    "failover": _below("integration/", "failover/ coordination/ sites/"),
+    "routing": _below("integration/", "routing/ preconditions/"),
+    "monitoring": _below("integration/", "monitoring/ checks/"),
+    "integration": _below("", "integration/"),
+    "scenarios-etcd": _scenarios("*-etcd"),
+    "scenarios-large": _scenarios("busy/large"),
+    "scenarios-busy": _scenarios("busy/"),
+    "scenarios-three-sites": _scenarios("three_sites"),
+    "scenarios-two-sites": _scenarios("two_sites"),
+    "scenarios-upgrades": _scenarios("upgrade versions first_day"),
+    "scenarios-a-c": _scenarios("[a-c]"),
+    "scenarios-d-h": _scenarios("[d-h]"),
+    "scenarios-i-p": _scenarios("[i-p]"),
+    "scenarios-q-r": _scenarios("[q-r]"),
+    "scenarios-s-z": _scenarios("?"),
+    "first-run": _below("lab/installation/test_", "first_run"),
+    "package": _below("lab/installation/test_", "debian_hosts"),
+    "maintenance": _below("lab/installation/test_", "maintenance"),
+    "migration": _below("lab/installation/test_", "migration group_procedures"),
+    "upgrades": _below("lab/installation/test_", "upgrades"),
+    "containers": _below("lab/installation/test_", "compose containers"),
+    "installation": _below("lab/", "installation/"),
+    "kubernetes-downtime": _below("lab/kubernetes/test_", "downtime"),
+    "kubernetes": _below("lab/", "kubernetes/"),
+    "libraries": _below("lab/", "libraries/"),
+    "rest": Shard(("*",)),
+}
+
+
+def shard_of(test_id: str) -> str:
+    relative_id = test_id.removeprefix("tests/")
+    return next(name for name, shard in SHARDS.items() if any(fnmatchcase(relative_id, glob) for glob in shard.globs))
+
+
+if __name__ == "__main__":
+    if unknown := [name for name in sys.argv[1:] if name not in SHARDS]:
+        sys.exit(f"there is no shard {', '.join(unknown)}; expected one of: {', '.join(SHARDS)}")
+    sys.stdout.write("\n".join(sys.argv[1:] or SHARDS) + "\n")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 import os
 import socket
 import struct
@@ -15,13 +16,14 @@ from pydantic import AfterValidator, Field
 
 from agent.toolkit.connections import first_reachable
 from agent.toolkit.option_types import Duration
-from checks.base import CheckOptions, Facts, Level, Measurement, Result, Unit
+from checks.base import CheckOptions, Facts, Level, Measurement, Result, RunLog, Unit
 from checks.findings import Cause, conclude, degraded, healthy, joined, unhealthy
-from checks.network import RESOLVER, ProbeFailed, Progress, Reason, TargetCheck, parse_host
+from checks.network import RESOLVER, Failure, ProbeFailed, Progress, Reason, TargetCheck, attempt, parse_host, run_probe
 
 INTERVAL_S = 0.05
 TIMEOUT_SHARE = 0.9
 """The wait for replies ends before the run does, so that the check can report those that it has received."""
+MAX_QUEUED_PACKETS = 1000
 _HEADER = struct.Struct("!BBHHH")
 _ECHO_TYPES = {socket.AF_INET: (8, 0), socket.AF_INET6: (128, 129)}
 """The ICMP types of the request and the reply."""
@@ -75,24 +77,35 @@ router:
     def __init__(self, level: Level, options: PingOptions) -> None:
         super().__init__(level, options, options.host)
 
+    async def probe(self, timeout_s: float, log: RunLog) -> Result:
+        # Each step has its own deadline. One for the whole probe would discard the replies if this process were late to see it.
+        progress = Progress(log, timeout_s=timeout_s)
+        return await run_probe(self.options.host, math.inf, progress, self._probe_target(progress))
+
+    async def _open_socket(self) -> tuple[str, socket.socket]:
+        return await first_reachable(await RESOLVER.resolve(self.options.host), _socket_for)
+
     async def _probe_target(self, progress: Progress) -> Result:
         options = self.options
         progress.enter("resolving the host name", local_reason=Reason.UNRESOLVED)
-        address, connected = await first_reachable(await RESOLVER.resolve(options.host), _socket_for)
+        opened = await attempt(options.host, progress.timeout_s, progress, self._open_socket())
+        if isinstance(opened, Failure):
+            return opened.finding.result()
+        address, connected = opened
         progress.enter(f"pinging {address}")
         with connected:
-            round_trips_s = await _ping(connected, options.count, TIMEOUT_SHARE * (progress.timeout_s - progress.elapsed_s))
+            sent, round_trips_s = await _ping(connected, options.count, TIMEOUT_SHARE * (progress.timeout_s - progress.elapsed_s))
         if not round_trips_s:
             sentence = f"{options.host} did not respond to ping within {progress.timeout_s:g} s"
             return unhealthy(Cause.TIMEOUT, sentence).result(PingFacts(address, 1.0, None))
         average_s = sum(round_trips_s) / len(round_trips_s)
-        lost = options.count - len(round_trips_s)
-        findings = [healthy(f"{options.host} answered {len(round_trips_s)} of {options.count} pings in {average_s * 1000:.1f} ms")]
-        if 100 * lost > options.max_loss_percent * options.count:
+        lost = sent - len(round_trips_s)
+        findings = [healthy(f"{options.host} answered {len(round_trips_s)} of {sent} pings in {average_s * 1000:.1f} ms")]
+        if 100 * lost > options.max_loss_percent * sent:
             findings.append(degraded(Cause.PACKET_LOSS, f"too many were lost (max_loss_percent: {options.max_loss_percent:g})"))
         if options.slow_after is not None and average_s > options.slow_after:
             findings.append(degraded(Cause.SLOW_RESPONSE, f"that is too slow (slow_after: {options.slow_after * 1000:g} ms)"))
-        return conclude(findings, joined(findings), PingFacts(address, lost / options.count, average_s))
+        return conclude(findings, joined(findings), PingFacts(address, lost / sent, average_s))
 
 
 async def _socket_for(address: str) -> tuple[str, socket.socket]:
@@ -115,31 +128,44 @@ def _connect(address: str) -> socket.socket:
     )
 
 
-async def _ping(icmp: socket.socket, count: int, timeout_s: float) -> list[float]:
-    """Send `count` echo requests, and return the round-trip time of each that is answered within `timeout_s`."""
-    loop = asyncio.get_running_loop()
+async def _ping(icmp: socket.socket, count: int, timeout_s: float) -> tuple[int, list[float]]:
+    """Send up to `count` echo requests within `timeout_s`. Return their number, and the round-trip time of each that was answered."""
     request_type, reply_type = _ECHO_TYPES[icmp.family]
     payload = struct.pack("!IId", os.getpid(), icmp.fileno(), time.monotonic())  # a raw socket also receives the replies to other programs
     interval_s = min(INTERVAL_S, timeout_s / (2 * count))
     started_s = time.monotonic()
     sent_s: list[float] = []
     round_trips_s: dict[int, float] = {}
-    while len(round_trips_s) < count and time.monotonic() < started_s + timeout_s:
+    while not sent_s or (len(round_trips_s) < count and time.monotonic() < started_s + timeout_s):
         if len(sent_s) < count and time.monotonic() >= started_s + len(sent_s) * interval_s:
             sent_s.append(time.monotonic())
             icmp.send(_echo_request(request_type, len(sent_s) - 1, payload))
         due_s = started_s + (len(sent_s) * interval_s if len(sent_s) < count else timeout_s)
-        try:
-            async with asyncio.timeout(due_s - time.monotonic()):
-                packet = await loop.sock_recv(icmp, 512)
-        except TimeoutError:
-            continue
-        message = packet[-_HEADER.size - len(payload) :]  # a raw IPv4 socket includes the IP header
-        if message[_HEADER.size :] == payload:
-            message_type, _, _, _, sequence = _HEADER.unpack_from(message)
-            if message_type == reply_type and sequence < len(sent_s):
-                round_trips_s.setdefault(sequence, time.monotonic() - sent_s[sequence])
-    return list(round_trips_s.values())
+        for packet in await _receive(icmp, due_s - time.monotonic()):
+            message = packet[-_HEADER.size - len(payload) :]  # a raw IPv4 socket includes the IP header
+            if message[_HEADER.size :] == payload:
+                message_type, _, _, _, sequence = _HEADER.unpack_from(message)
+                if message_type == reply_type and sequence < len(sent_s):
+                    round_trips_s.setdefault(sequence, time.monotonic() - sent_s[sequence])
+    return len(sent_s), list(round_trips_s.values())
+
+
+async def _receive(icmp: socket.socket, timeout_s: float) -> list[bytes]:
+    """Wait for a packet, and return all that are queued. `sock_recv` would lose one that arrives together with its timeout."""
+    loop = asyncio.get_running_loop()
+    is_readable = asyncio.Event()
+    loop.add_reader(icmp, is_readable.set)
+    try:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                await is_readable.wait()
+    finally:
+        loop.remove_reader(icmp)
+    packets: list[bytes] = []
+    with contextlib.suppress(BlockingIOError):
+        while len(packets) < MAX_QUEUED_PACKETS:
+            packets.append(icmp.recv(512))
+    return packets
 
 
 def _echo_request(message_type: int, sequence: int, payload: bytes) -> bytes:

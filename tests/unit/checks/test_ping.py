@@ -2,16 +2,24 @@
 
 from __future__ import annotations
 
+import asyncio
+import itertools
 import subprocess
+import threading
 from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from checks import ping
 from checks.base import Level, Result, RunLog, Status
+from checks.network import Progress
 from checks.ping import PingCheck, PingOptions
 from tests.plugins.left_out import require_part
 from tests.servers.network_namespace import own_loopback
+
+pytestmark = pytest.mark.smoke
 
 
 @pytest.fixture(params=["0 0", "1 0"], ids=["ping socket", "raw socket"])
@@ -43,9 +51,12 @@ async def test_host_that_answers_is_healthy(host: str) -> None:
     [("icmp sequence > 0", (Status.DEGRADED, ("packet_loss",))), ("", (Status.UNHEALTHY, ("timeout",)))],
     ids=["some", "all"],
 )
-async def test_lost_replies_are_reported(dropped: str, expected: object) -> None:
+async def test_lost_replies_are_reported(dropped: str, expected: object, monkeypatch) -> None:
+    """The check's clock advances by 10 ms whenever it is read, so every request is sent even if this process stalls."""
+    monkeypatch.setattr(ping, "time", SimpleNamespace(monotonic=itertools.count(0, 0.01).__next__))
+    monkeypatch.setattr(Progress, "elapsed_s", 0.0)
     drop_replies(dropped)
-    result = await probe("127.0.0.1", 3.0)
+    result = await probe("127.0.0.1", 0.3)
     assert (result.status, result.causes) == expected
 
 
@@ -53,3 +64,16 @@ async def test_lost_replies_are_reported(dropped: str, expected: object) -> None
 async def test_address_without_a_route_is_an_alert_only_failure() -> None:
     result = await probe("192.0.2.1")
     assert (result.causes, result.is_alert_only) == (("no_route",), True)
+
+
+@pytest.mark.usefixtures("network")
+def test_replies_count_although_the_check_is_stalled_past_its_timeout(monkeypatch):
+    build_request = ping._echo_request
+
+    def stall_after_sending(*arguments):
+        asyncio.get_running_loop().call_soon(threading.Event().wait, 0.3)
+        return build_request(*arguments)
+
+    monkeypatch.setattr(ping, "_echo_request", stall_after_sending)
+    result = asyncio.run(probe("127.0.0.1", 0.2))
+    assert (result.status, result.causes) == (Status.HEALTHY, ())

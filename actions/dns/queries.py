@@ -78,8 +78,10 @@ async def exchange(server: tuple[str, int], message: dns.message.Message, timeou
     """Send a message over TCP, so that the response is neither truncated nor forged by an off-path attacker."""
     host, port = server
     try:
-        return await dns.asyncquery.tcp(message, (await addresses_of(host))[0], timeout=timeout_s, port=port)
-    except dns.exception.Timeout:
+        address, *_ = await addresses_of(host)
+        async with asyncio.timeout(timeout_s):  # dnspython's own timeout follows the wall clock
+            return await dns.asyncquery.tcp(message, address, port=port)
+    except (TimeoutError, dns.exception.Timeout):
         raise ActionError(f"{host} did not respond within {timeout_s:g} s") from None
     except dns.tsig.PeerBadTime:
         raise KeyRejected(f"{host} rejected the signature: its clock differs from this node's by more than 5 minutes") from None

@@ -166,7 +166,9 @@ async def test_action_completes_when_repeated_after_a_crash_at_any_step(
     assert recorded_steps[-1] == step
     for node in (servers.primary, servers.standby):
         await node.session.disconnect()
-    await getattr(servers, scenario.member_name).do(scenario.make(servers))
+    result = await getattr(servers, scenario.member_name).do(scenario.make(servers))
+    if kind is Promote:
+        assert result.timeline == 2
 
 
 @pytest.mark.extended

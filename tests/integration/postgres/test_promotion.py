@@ -28,7 +28,7 @@ from actions.postgres.sync_names import SetSyncNames
 from tests.polling import eventually_async, holds_async
 from tests.servers.freezing import freeze
 from tests.servers.postgres import oldest_and_newest
-from tests.servers.postgres_member import Crash, Member, crash_at, member, new_server, shorten_deadline, standby_of
+from tests.servers.postgres_member import Member, member, new_server, shorten_deadline, standby_of
 
 VERSIONS = oldest_and_newest()
 STEPS = ["set_sync_names", "place_history", "promote", "seal"]
@@ -165,31 +165,11 @@ async def test_a_promotion_that_cannot_be_sealed_is_undone(lone_standby: Member,
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("step", STEPS)
-async def test_promotion_interrupted_at_any_step_is_finished_by_a_retry(lone_standby: Member, step: str) -> None:
-    guard, steps = crash_at(step)
-    with pytest.raises(Crash):
-        await promote(lone_standby, names=("c",)).apply(guard)
-    assert steps[-1] == step
-    await lone_standby.session.disconnect()
-    promoted = await lone_standby.do(promote(lone_standby, names=("c",)))
-    assert promoted.timeline == 2
-    assert is_writable(lone_standby)
-    assert is_sealed(lone_standby.server.data_dir)
-    assert lone_standby.server.psql("SHOW synchronous_standby_names") == 'FIRST 1 ("c")'
-
-
-@pytest.mark.extended
-async def test_promoting_a_primary_again_changes_nothing(lone_standby: Member) -> None:
-    """The retry cannot know that all commits waited: some may have been acknowledged under different sync names."""
-    first = await lone_standby.do(promote(lone_standby))
-    assert await lone_standby.do(promote(lone_standby)) == replace(first, waited_from_start=False)
-
-
-@pytest.mark.extended
 async def test_repeated_promotion_seals_an_unsealed_primary(lone_standby: Member) -> None:
-    """This is the state that a kill -9 right after the promotion leaves behind."""
+    """A kill -9 right after the promotion leaves the primary unsealed."""
     first = await lone_standby.do(promote(lone_standby))
+    # A retry cannot know that all commits waited: some may have been acknowledged under different sync names.
+    assert await lone_standby.do(promote(lone_standby)) == replace(first, waited_from_start=False)
     (lone_standby.server.data_dir / "standby.signal").unlink()
     assert not await lone_standby.is_done(promote(lone_standby))
     assert await lone_standby.do(promote(lone_standby)) == replace(first, waited_from_start=False)

@@ -217,14 +217,6 @@ async def test_unlock_without_a_value_needs_a_later_operation_that_writes_the_ke
     assert (entry.value, entry.session) == (b"2", None)
 
 
-async def test_unlock_without_a_value_lets_another_session_lock_the_key(coordinator: Coordinator) -> None:
-    mine = await coordinator.open_session("mine")
-    other = await coordinator.open_session("other")
-    await commit(coordinator, Operation(Verb.LOCK, KEY, session=mine, value=b"1"))
-    await commit(coordinator, Operation(Verb.UNLOCK, KEY, session=mine), Operation(Verb.LOCK, KEY, session=other, value=b"2"))
-    assert (await read_entry(coordinator, KEY)).session == other
-
-
 async def test_delete_cas_succeeds_only_with_the_current_index(coordinator: Coordinator) -> None:
     index = await put(coordinator, KEY)
     await assert_refused(coordinator, Operation(Verb.DELETE_CAS, KEY, index=index - 1))

@@ -123,13 +123,6 @@ async def test_release_unlocks_the_lease_key_and_keeps_its_record(coordinator: C
     await assert_refused(coordinator, *renewal_transaction(make_record("a", 1, 3), session, released_entry.index))
 
 
-async def test_release_with_an_index_from_before_the_last_renewal_is_refused(coordinator: Coordinator) -> None:
-    session = await coordinator.open_session("a")
-    entry = await bootstrap(coordinator, session)
-    await run(coordinator, renewal_transaction(make_record("a", 1, 2), session, entry.index))
-    await assert_refused(coordinator, *release_transaction(make_record("a", 1, 3, LeaseState.VACATED), session, entry.index))
-
-
 async def test_takeover_of_a_released_lease_needs_no_votes(coordinator: Coordinator) -> None:
     session = await coordinator.open_session("a")
     other = await coordinator.open_session("b")

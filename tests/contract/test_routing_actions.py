@@ -13,7 +13,6 @@ from ipaddress import ip_interface
 
 import pytest
 
-from actions.base import ActionTooLate, Guard
 from actions.hook import HookEvent, Role, run_hook
 from actions.vip.address import NetlinkVip, Vip
 from tests.guards import GUARD
@@ -77,13 +76,3 @@ async def test_cancelled_action_completes_when_repeated(scenario: Scenario) -> N
     assert done
     await scenario.run()
     assert await scenario.is_done()
-
-
-@pytest.mark.parametrize("vip", VIPS, ids=lambda vip: vip.text)
-async def test_address_is_not_assigned_when_the_guard_refuses(vip: Vip) -> None:
-    def refuse() -> None:
-        raise ActionTooLate("over")
-
-    with pytest.raises(ActionTooLate):
-        await NetlinkVip(vip).assign(Guard(refuse), lambda: 5.0)
-    assert not await NetlinkVip(vip).is_present()

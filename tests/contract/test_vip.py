@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from actions.base import ActionError, ActionTooLate, Guard
+from actions.base import ActionTooLate, Guard
 from actions.vip import external as vip_moved
 from agent.configuration.model import Group
 from agent.routing.vip_builder import build_vips
@@ -120,7 +120,7 @@ async def test_vip_is_not_assigned_when_the_guard_refuses(drivers: tuple[VipDriv
         raise ActionTooLate("over")
 
     for driver in drivers:
-        with pytest.raises(ActionError):
+        with pytest.raises(ActionTooLate):
             await driver.assign(Guard(refuse, ignore_step), lambda: 30.0)
         assert not await driver.is_present()
     assert not is_on_host()

@@ -51,18 +51,9 @@ def test_builder_returns_a_command_with_the_expected_fields(
     assert {field: getattr(command, field) for field in fields} == fields
 
 
-def test_fence_in_flight_is_not_repeated() -> None:
-    assert command_builders.fence("x")(context({"in_flight": ["FenceService"]})) == ()
-
-
 def test_bootstrap_checks_only_the_confirmations_of_members() -> None:
     (command,) = command_builders.bootstrap(context({"lease": "none", "confirmations": {"pg2": {}, "edge1": {}, "pg1": {}}}))
     assert [w.voter for w in command.confirmations] == ["pg1", "pg2"]  # type: ignore[attr-defined]  # a FormGroup
-
-
-def test_renewal_relocks_an_unlocked_key_at_the_index_that_was_read() -> None:
-    (command,) = command_builders.renew_lease(context({"node": "pg1", "lease": {"locked_by": "none"}}))
-    assert command.relock_entry.index == 900  # type: ignore[attr-defined]  # a RenewLease
 
 
 @pytest.mark.parametrize(

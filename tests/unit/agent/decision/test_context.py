@@ -127,6 +127,8 @@ def test_watchdog_counts_as_armed_for_the_current_epoch_or_if_not_required(given
 
 def test_missing_fences_are_those_required_but_unavailable() -> None:
     assert context({"fences": {"standing": ["kernel"]}}).missing_fences == ("seal", "watchdog")
+    assert context({"node": "pg1", "fences": {"standing": ["seal"]}}).missing_fences == ("watchdog",)
+    assert context({"group": {"fences": []}}).missing_fences == ()
 
 
 @pytest.mark.parametrize(
@@ -216,8 +218,3 @@ def test_ranking_and_forecast_use_this_nodes_view() -> None:
 def test_sync_plan_uses_the_record_that_is_known_to_have_committed() -> None:
     given = {"node": "pg1", "group": {"durability": "sync"}, "lease": {"sync_set": []}, "held_lease": {"record": {"sync_set": ["pg2"]}}}
     assert context({**given, "service": {"sync_names": []}}).sync_plan.names == ("pg2",)
-
-
-def test_watchdog_is_missing_only_if_it_is_required() -> None:
-    assert context({"node": "pg1", "fences": {"standing": ["seal"]}}).missing_fences == ("watchdog",)
-    assert context({"group": {"fences": []}}).missing_fences == ()

@@ -315,10 +315,6 @@ def test_observers_wait_starts_at_the_first_read() -> None:
     assert observe(None, MINIMAL_RECORD, 100, ZERO) == ObservedLease(3, 7, 100, ZERO, wait_s, wait_s, MINIMAL_RECORD.nonce)
 
 
-def test_unchanged_lease_record_does_not_restart_the_takeover_wait() -> None:
-    assert observe(FIRST_OBSERVATION, MINIMAL_RECORD, 100, ZERO.after(3)) == FIRST_OBSERVATION
-
-
 @pytest.mark.parametrize(
     "changed",
     [

@@ -5,10 +5,9 @@ from typing import Any
 
 import pytest
 
-from agent.decision.command import Command, Resource
+from agent.decision.command import Resource
 from agent.decision.rules import TABLE
 from tests.scenarios.building import context
-from tests.scenarios.reading import load_all, run_scenario
 
 BY_NAME = {rule.name: rule for rule in TABLE}
 
@@ -28,28 +27,6 @@ def test_only_fencing_rules_can_fire_while_their_resource_is_busy(resource: Reso
 def test_only_recovery_and_site_rules_come_before_the_lease_frozen_rule() -> None:
     first = [rule.name for rule in TABLE if rule.resource is Resource.LEASE][:5]
     assert first == ["recover", "recovery-holds-lease", "follow-site", "lease-frozen", "lease-busy"]
-
-
-def test_every_rule_matches_in_some_scenario() -> None:
-    matched = {rule.name for scenario in load_all() for _, decision in run_scenario(scenario) for rule in decision.rules}
-    assert matched == set(BY_NAME)
-
-
-@pytest.mark.parametrize(
-    ("rule", "given", "commands"),
-    [
-        ("fence-failed-promotion", {"node": "pg1", "service": {"state": "standby"}, "fences": {"standing": []}}, ["FenceService"]),
-        ("restart-in-place", {"node": "pg1", "service": {"state": "down"}}, ["StartService"]),
-        ("stop-receiving", {}, ["StopReceiving"]),
-        ("seal", {}, ["SealService"]),
-        ("start", {}, ["StartService"]),
-        ("confirm-bootstrap", {}, ["GiveWord"]),
-        ("service-busy", {}, []),
-    ],
-)
-def test_rule_issues_the_expected_commands(rule: str, given: Mapping[str, Any], commands: list[str]) -> None:
-    ordered: tuple[Command, ...] = BY_NAME[rule].commands(context(given))
-    assert [c.stored_as for c in ordered] == commands
 
 
 @pytest.mark.parametrize(

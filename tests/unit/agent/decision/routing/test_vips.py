@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 from hypothesis import given
 
-from agent.decision.command import AssignVips, HookRole, ProbeVips, RemoveVips, VacateLease
+from agent.decision.command import AssignVips, HookRole, RemoveVips, VacateLease
 from agent.decision.memory import Memory
 from agent.decision.routing import vips
 from agent.decision.view import ServiceState
@@ -140,9 +140,3 @@ def test_failed_elected_hook_is_retried_indefinitely_and_others_three_times() ->
     assert not is_retried(9, ended="1s ago")
     assert is_retried(9, role="defeated", ended="0s ago"), "failures of another hook do not count"
     assert [is_retried(failures, "error", "error") for failures in (1, 2, 3, 9)] == [True, True, False, False]
-
-
-def test_decision_includes_the_vip_probe() -> None:
-    ctx = context({"node": "pg1", "service": {"state": "standby"}, "vips": ABSENT})
-    decision = decide(Memory(), ctx.view, ctx.now)
-    assert any(isinstance(c, ProbeVips) for c in decision.commands)

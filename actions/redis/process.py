@@ -9,15 +9,17 @@ from __future__ import annotations
 
 import contextlib
 import re
+import socket
 from pathlib import Path
 
 from actions.instance_process import Process, all_pids, has_working_directory, identify_process
-from actions.redis.instance import RedisInstance
+from actions.redis.instance import Address, RedisInstance
 from agent.toolkit.redis_programs import SERVER_PROGRAMS
 from agent.watchdog.process import hidden_pids, runs_as_owner, title_of
-from agent.watchdog.process_access import cannot_inspect
+from agent.watchdog.process_access import cannot_inspect, lists_all_processes
 
 ROLE_FILE = "quorate.role"
+CONNECT_TIMEOUT_S = 0.1
 WILDCARD_ADDRESSES = ("*", "0.0.0.0", "::", "::*")  # noqa: S104 - read, not bound
 CHILD_TITLES = (b"redis-rdb", b"redis-aof", b"redis-module", b"valkey-rdb", b"valkey-aof", b"valkey-module")
 """The prefixes of the process titles of its forked children."""
@@ -43,11 +45,25 @@ def processes_of(data_dir: Path) -> tuple[int, ...]:
 
 
 def require_no_hidden_redis(instance: RedisInstance) -> None:
-    """Raise NoProcessAccess if a hidden server has the instance's port in its title, and also its address or its user."""
+    """Raise NoProcessAccess if a hidden server has the instance's port in its title, and also its address or its user.
+
+    Call it if no process was found. With `hidepid` there is no title, so whatever listens at the address counts.
+    """
+    if not lists_all_processes() and _is_listening(instance.local):
+        raise cannot_inspect(f"{instance.local} (/proc is mounted with hidepid)")
     for pid in hidden_pids(SERVER_PROGRAMS):
         address = re.search(rf" -?(\S+):{instance.local.port}\b", title_of(pid))
         if address and (address[1] in (*WILDCARD_ADDRESSES, instance.local.host) or runs_as_owner(pid, instance.data_dir)):
-            raise cannot_inspect("Redis", pid)
+            raise cannot_inspect(f"Redis (pid {pid})")
+
+
+def _is_listening(address: Address) -> bool:
+    family = socket.AF_UNIX if address.socket else socket.AF_INET6 if ":" in address.host else socket.AF_INET
+    with contextlib.suppress(OSError), socket.socket(family) as probe:
+        probe.settimeout(CONNECT_TIMEOUT_S)
+        probe.connect(str(address.socket) if address.socket else (address.host, address.port))
+        return True
+    return False
 
 
 def find_server(data_dir: Path) -> Process | None:

@@ -11,6 +11,7 @@ import contextlib
 import json
 import os
 import shlex
+import shutil
 import signal
 import sys
 from dataclasses import dataclass
@@ -36,6 +37,7 @@ WARM_UP_S = 2.0
 FAILOVER_TIMEOUT_S = 60.0
 REJOIN_TIMEOUT_S = 60.0
 COOL_DOWN_S = 0.5
+NEEDED_SPACE_MIB = {"/tmp": 300, "/dev/shm": 2}  # noqa: S108 - for the three servers, and for initdb
 
 
 class DemoFailed(QuorateError):
@@ -87,6 +89,7 @@ def bin_dir_for(requested: Path | None) -> Path:
 async def demo(pg_bin: Path | None, *, watch: bool, output: str) -> DemoResult:
     """Run the demo once, and clean up whatever the outcome."""
     try:
+        _require_space()
         cluster = Cluster(bin_dir_for(pg_bin), lambda line: print_progress(f"… {line}"))
         try:
             return await _run(cluster, watch=watch, output=output)
@@ -96,6 +99,14 @@ async def demo(pg_bin: Path | None, *, watch: bool, output: str) -> DemoResult:
             await cluster.close_uninterruptibly()
     except OSError as error:
         raise DemoFailed(f"the demo cannot use {error.filename or 'this machine'}: {error.strerror or error}") from None
+
+
+def _require_space() -> None:
+    for directory, needed_mib in NEEDED_SPACE_MIB.items():
+        if Path(directory).is_dir() and (free_mib := shutil.disk_usage(directory).free >> 20) < needed_mib:
+            raise DemoFailed(
+                f"the demo needs {needed_mib} MiB in {directory}, which has {free_mib} MiB free. Free space there, or enlarge it"
+            )
 
 
 async def _wait_for_start(cluster: Cluster) -> str:

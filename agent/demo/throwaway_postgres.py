@@ -145,7 +145,7 @@ def usable_bin_dir(bin_dir: Path) -> Path:
 def _require_control_of(user: str) -> None:
     """Raise PostgresFailed unless a server could be started as this user, and also stopped again."""
     if not (is_effective(CAP_CHOWN) and is_effective(CAP_DAC_OVERRIDE)):
-        raise PostgresFailed(f"root cannot create files for {user}. Run this as an ordinary user, or grant CAP_CHOWN and CAP_DAC_OVERRIDE")
+        raise PostgresFailed(f"root cannot give files to the user {user}. Run this without root, or grant CAP_CHOWN and CAP_DAC_OVERRIDE")
     try:
         subprocess.run(["/bin/sh", "-c", ""], check=True, timeout=30, **_as_os_user())
         require_access(pwd.getpwnam(user).pw_uid)
@@ -156,6 +156,13 @@ def _require_control_of(user: str) -> None:
             f"Postgres refuses to run as root, and root cannot become the user {user} here. Run this as an ordinary user, or grant "
             "CAP_SETUID and CAP_SETGID"
         ) from None
+
+
+def _require_user_name() -> None:
+    try:
+        pwd.getpwuid(os.geteuid())
+    except KeyError:
+        raise PostgresFailed(f"initdb needs a name for user {os.geteuid()}. Add it to /etc/passwd, or run this as another user") from None
 
 
 def _readable_copy(bin_dir: Path) -> Path:
@@ -242,6 +249,7 @@ class PostgresServer:
         `segment_mib` is the WAL segment size.
         """
         options = ["-U", "postgres", "-k", "-N", "-E", "UTF8", "--locale=C", "-A", "trust", f"--wal-segsize={segment_mib}"]
+        _require_user_name()
         self.run("initdb", "-D", str(self.data_dir), *options)
         self.write_config()
         passwords = (f"ALTER ROLE {role} PASSWORD '{scram_verifier(password)}'" for role, password in PASSWORDS.items())

@@ -20,7 +20,7 @@ from enum import IntEnum
 
 from agent.watchdog.linux import read_without_waiting
 from agent.watchdog.process import age_s, hidden_pids, is_service_process, runs_as_owner, service_pids, title_of
-from agent.watchdog.process_access import cannot_inspect
+from agent.watchdog.process_access import cannot_inspect, lists_all_processes
 
 STARTUP_GRACE_S = 10.0
 """How long a new server may run without a startup process, while it sets up shared memory, before pg_control is trusted."""
@@ -64,10 +64,23 @@ def require_no_hidden_postgres(data_dir: str) -> None:
     Any other belongs to another server on this host. Without a lock file, this server has shut down, and has left no process.
     """
     hidden = hidden_pids(("postgres", "postmaster"))
-    postmaster = abs(_lock_file(data_dir)[0]) if hidden else 0
+    postmaster = abs(_lock_file(data_dir)[0]) if hidden or not lists_all_processes() else 0
+    if postmaster and _is_unlisted(postmaster):
+        hidden[postmaster] = 0
     for pid, parent in hidden.items() if postmaster else ():
         if pid == postmaster or (parent not in hidden and title_of(pid).startswith("postgres: ") and runs_as_owner(pid, data_dir)):
-            raise cannot_inspect("Postgres", pid)
+            raise cannot_inspect(f"Postgres (pid {pid})")
+
+
+def _is_unlisted(pid: int) -> bool:
+    """Return whether `hidepid` conceals a process of this user."""
+    if os.access(f"/proc/{pid}/stat", os.R_OK, effective_ids=True):
+        return False
+    try:
+        os.kill(pid, 0)
+    except (OSError, OverflowError):
+        return False
+    return True
 
 
 def is_in_production(data_dir: str) -> bool:

@@ -38,10 +38,10 @@ class NoProcessAccess(PermissionError):
         return str(self.strerror)
 
 
-def cannot_inspect(name: str, pid: int) -> NoProcessAccess:
+def cannot_inspect(process: str) -> NoProcessAccess:
     """Return the error for one process that is hidden, for example by another group, a user namespace or a security module."""
     return NoProcessAccess(
-        f"the agent cannot inspect {name} (pid {pid}), so it cannot fence it. Stop that process and let the agent start the server, "
+        f"the agent cannot inspect {process}, so it cannot fence it. Stop that process and let the agent start the server, "
         "run both with the same user and group, or grant the agent and the watchdog CAP_SYS_PTRACE and CAP_KILL"
     )
 
@@ -61,7 +61,7 @@ def may_signal(uid: int) -> bool:
 
 
 def may_inspect(uid: int) -> bool:
-    return os.geteuid() == uid or _has(CAP_SYS_PTRACE) or (_can_assume(uid) and _lists_all_processes())
+    return os.geteuid() == uid or _has(CAP_SYS_PTRACE) or (_can_assume(uid) and lists_all_processes())
 
 
 def inspect(pid: int, entry: str, read: Callable[[str], T]) -> T:
@@ -93,8 +93,8 @@ def _can_assume(uid: int) -> bool:
 
 
 @functools.cache
-def _lists_all_processes() -> bool:
-    """Return whether /proc is mounted without `hidepid`, which omits the processes of other users."""
+def lists_all_processes() -> bool:
+    """Return whether /proc is mounted without `hidepid`, which omits the processes that may not be inspected."""
     try:
         with open("/proc/self/mounts", "rb") as mounts:
             return not any(b" /proc proc " in line and b"hidepid=" in line for line in mounts)

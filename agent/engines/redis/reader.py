@@ -214,8 +214,9 @@ class RedisReader:
         return find_server(self._instance.data_dir)
 
     def _oldest_process_age_s(self) -> float | None:
-        require_no_hidden_redis(self._instance)
-        return oldest_age_s(service_pids(str(self._instance.data_dir), self._instance.owner_uid))
+        if not (pids := service_pids(str(self._instance.data_dir), self._instance.owner_uid)):
+            require_no_hidden_redis(self._instance)
+        return oldest_age_s(pids)
 
     def _is_sealed(self) -> bool:
         with contextlib.suppress(ActionError):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import socket
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -118,3 +119,32 @@ def test_root_claims_to_fence_another_user_exactly_if_it_can(tmp_path, capabilit
 def test_concurrent_scans_miss_no_process(tmp_path):
     with subprocess.Popen(["/bin/cat"], stdin=subprocess.PIPE, cwd=tmp_path) as process, ThreadPoolExecutor(4) as threads:
         assert set(threads.map(lambda _: service_pids(str(tmp_path), os.geteuid()), range(100))) == {(process.pid,)}
+
+
+WITH_HIDEPID = """
+import sys
+from pathlib import Path
+from actions.redis.instance import Address, RedisInstance
+from actions.redis.process import require_no_hidden_redis
+from agent.watchdog.evidence import is_writable
+directory = Path(sys.argv[1])
+print(is_writable(str(directory), 0))
+address = Address("127.0.0.1", int(sys.argv[2]))
+try:
+    require_no_hidden_redis(RedisInstance(node="n1", data_dir=directory, log_file=directory, config_file=directory, local=address))
+except PermissionError:
+    print("hidden")
+"""
+
+
+@pytest.mark.smoke
+def test_servers_that_hidepid_conceals_are_unknown(tmp_path):
+    script = 'mount -t proc -o hidepid=ptraceable proc /proc && exec setpriv --inh-caps=-all --bounding-set=-sys_ptrace "$@"'
+    wrapper = ["/usr/bin/unshare", "--mount", "sh", "-c", script, "-"]
+    if subprocess.run([*wrapper, "true"], check=False, capture_output=True, timeout=WAIT_LIMIT_S).returncode:
+        left_out("no mount namespaces: /proc with hidepid", "run the tests as root of the host")
+    with hidden_process(tmp_path, "postgres", "postgres") as pid, socket.create_server(("127.0.0.1", 0)) as listener:
+        (tmp_path / "postmaster.pid").write_text(f"{pid}\n")
+        command = [*wrapper, sys.executable, "-c", WITH_HIDEPID, tmp_path, str(listener.getsockname()[1])]
+        assert subprocess.check_output(command, text=True, timeout=WAIT_LIMIT_S).split() == ["None", "hidden"]
+    assert subprocess.check_output(command, text=True, timeout=WAIT_LIMIT_S).split() == ["False"]

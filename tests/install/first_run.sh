@@ -55,7 +55,7 @@ run_make() {
 }
 
 # Process 1 is `timeout`, which reaps no orphans, like the `sleep` of many containers.
-make=(unshare --mount --pid --fork --kill-child --mount-proc timeout 25m bash -ec "$(declare -f run_make); run_make \"\$@\"" -)
+make=(unshare --mount --pid --fork --kill-child --mount-proc timeout --foreground 25m bash -ec "$(declare -f run_make); run_make \"\$@\"" -)
 make+=("${wrapper[@]}" env -u USER -u LOGNAME -u MAKEFLAGS -u MAKELEVEL -u PG_BIN -C "$clone" "${variables[@]}" make)
 "${make[@]}" demo < /dev/null
 "${make[@]}" test "${@:2}" < /dev/null

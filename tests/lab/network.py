@@ -255,6 +255,7 @@ class Network:
         remove_stale_directories()
         self.directory = Path(tempfile.mkdtemp(prefix=f"{DIRECTORY_PREFIX}{os.getpid()}-", dir="/tmp"))
         self.directory.chmod(0o755)
+        (self.directory / _pid_namespace()).touch()
         self.hosts: dict[str, Host] = {}
         self._on_event = on_event
         self._cuts: set[tuple[str, str]] = set()
@@ -399,11 +400,15 @@ class Network:
 
 
 def remove_stale_directories() -> None:
-    """Remove the directories that killed labs left behind."""
+    """Remove the directories that killed labs left behind. A pid means nothing outside the namespace of its lab."""
     for directory in Path("/tmp").glob(f"{DIRECTORY_PREFIX}*-*"):
         pid = directory.name.removeprefix(DIRECTORY_PREFIX).split("-")[0]
-        if pid.isdigit() and not Path(f"/proc/{pid}").exists():
+        if pid.isdigit() and not Path(f"/proc/{pid}").exists() and {file.name for file in directory.glob("pid:*")} <= {_pid_namespace()}:
             shutil.rmtree(directory, ignore_errors=True)
+
+
+def _pid_namespace() -> str:
+    return str(Path("/proc/self/ns/pid").readlink())
 
 
 def tail(file: IO[str] | Path, lines: int = 40) -> str:

@@ -57,6 +57,8 @@ class Member:
     server: PostgresServer
     instance: PostgresInstance
     session: PostgresSession
+    other_sessions: list[PostgresSession] = field(default_factory=list, kw_only=True)
+    """Those of `with_settings`. One that stayed open would fail whichever test runs when it is garbage-collected."""
     steps: list[str] = field(default_factory=list)
 
     @property
@@ -116,17 +118,19 @@ class Member:
     def with_settings(self, **changes: object) -> Member:
         """Return a member for the same server with changed instance settings."""
         instance = replace(self.instance, **changes)  # type: ignore[arg-type]
-        return Member(self.server, instance, PostgresSession(instance))
+        self.other_sessions.append(PostgresSession(instance))
+        return Member(self.server, instance, self.other_sessions[-1], other_sessions=self.other_sessions)
 
 
 @asynccontextmanager
 async def member(server: PostgresServer, node: str, *, config_inside: bool = False) -> AsyncIterator[Member]:
     instance = instance_of(server, node, config_inside=config_inside)
-    session = PostgresSession(instance)
+    created = Member(server, instance, PostgresSession(instance))
     try:
-        yield Member(server, instance, session)
+        yield created
     finally:
-        await session.disconnect()
+        for session in (created.session, *created.other_sessions):
+            await session.disconnect()
 
 
 def shorten_deadline(action: PostgresAction[Any], within_s: float) -> None:

@@ -83,7 +83,6 @@ async def test_standby_catches_up_from_the_archive_without_reinit(version: str) 
         short_timeout = c.with_settings(follow_timeout_s=4.0)
         await short_timeout.do(follow(short_timeout, a))
         assert c.server.psql("SELECT count(*) FROM w") == "200001"
-        await short_timeout.session.disconnect()
 
 
 @pytest.mark.parametrize("version", VERSIONS[-1:])

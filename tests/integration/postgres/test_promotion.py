@@ -264,7 +264,6 @@ async def test_promotion_does_not_time_out_while_replay_makes_progress() -> None
         _, elapsed_ms = await promoting
         assert elapsed_ms > 3000, "there was too little to replay for this test"
         assert server.psql("SELECT count(*) FROM t") == "500000"
-        await short_timeout.session.disconnect()
 
 
 async def test_promotion_skips_used_timeline_numbers_and_standbys_follow(pair: Pair) -> None:

@@ -365,7 +365,6 @@ async def test_refused_follow_times_out_even_if_no_wal_was_ever_received(oldest_
     reconfigured = b.with_settings(replication=unknown_login)
     with pytest.raises(ActionTimeout, match=r"cannot connect to .* as nobody_at_all"):
         await follow_briefly(reconfigured, oldest_group.a.upstream)
-    await reconfigured.session.disconnect()
 
 
 @pytest.mark.extended
@@ -403,7 +402,6 @@ async def test_follow_timeout_reports_the_cause(oldest_group: Group, user: str, 
     upstream = oldest_group.a.upstream if user != "replicator" else Upstream("a", "127.0.0.1", free_port())
     with pytest.raises(ActionTimeout, match=message):
         await follow_briefly(reconfigured, upstream)
-    await reconfigured.session.disconnect()
 
 
 @pytest.mark.extended

@@ -159,7 +159,7 @@ class PostgresReader:
             view = ServiceView(ServiceState.UNKNOWN, sentence=str(error), unhealthy_reason=str(error))
         except PermissionError as error:
             sentence = f"the agent's user has no permission to read {error.filename}. Run the agent as the owner of the data directory"
-            view = ServiceView(ServiceState.UNKNOWN, sentence=sentence, unhealthy_reason=sentence)
+            view = ServiceView(ServiceState.UNKNOWN, sentence=sentence)
         return replace(view, replication_name=stream_name(self._instance.node))
 
     async def _read(self, timeout_s: float) -> ServiceView:

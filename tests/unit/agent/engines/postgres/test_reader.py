@@ -227,6 +227,7 @@ async def test_state_is_unknown_if_the_data_directory_is_unreadable(tmp_path: Pa
         assert fake_server.reader.main_pid() is None
     unreadable_dir.chmod(0o700)
     assert (status.state, "no permission" in status.sentence) == (ServiceState.UNKNOWN, True)
+    assert status.unhealthy_reason == "", "a leader with that reason would step down"
 
 
 # ---------------------------------------------------------------------------------------------------- running

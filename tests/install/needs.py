@@ -47,6 +47,7 @@ SMOKE_PARTS = (
     "Alertmanager",
     "PgBouncer",
     "keepalived",
+    "restic",
     "debootstrap",
     "Debian 12",
     "wheels",

@@ -61,14 +61,20 @@ def is_writable(data_dir: str, uid: int) -> bool | None:
 def require_no_hidden_postgres(data_dir: str) -> None:
     """Raise NoProcessAccess if a hidden process may belong to this server: the one in its lock file, or one that has lost its postmaster.
 
-    Any other belongs to another server on this host. Without a lock file, this server has shut down, and has left no process.
+    Any other belongs to another server on this host, unless the lock file cannot be read now. Without a lock file, this server has shut
+    down, and has left no process.
     """
     hidden = hidden_pids(("postgres", "postmaster"))
-    postmaster = abs(_lock_file(data_dir)[0]) if hidden or not lists_all_processes() else 0
+    lock_file = f"{data_dir}/postmaster.pid"
+    if (not hidden and lists_all_processes()) or not os.access(lock_file, os.F_OK):
+        return
+    is_unreadable = read_cached(lock_file, 1) is None
+    postmaster = abs(_lock_file(data_dir)[0])
     if postmaster and _is_unlisted(postmaster):
         hidden[postmaster] = 0
-    for pid, parent in hidden.items() if postmaster else ():
-        if pid == postmaster or (parent not in hidden and title_of(pid).startswith("postgres: ") and runs_as_owner(pid, data_dir)):
+    for pid, parent in hidden.items():
+        is_orphan = parent not in hidden and title_of(pid).startswith("postgres: ")
+        if pid == postmaster or ((is_orphan or is_unreadable) and runs_as_owner(pid, data_dir)):
             raise cannot_inspect(f"Postgres (pid {pid})")
 
 

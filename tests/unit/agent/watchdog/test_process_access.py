@@ -82,6 +82,14 @@ def test_hidden_postgres_is_unknown_unless_it_is_something_else(tmp_path, name, 
         assert (state, writable, is_fenced(postgres.Fence(server, PostgresSession(server), 0.1))) == expected
 
 
+def test_hidden_postgres_is_unknown_while_its_lock_file_is_not_in_the_page_cache(tmp_path, monkeypatch):
+    monkeypatch.setattr("agent.watchdog.evidence.read_cached", lambda *_: None)
+    with hidden_process(tmp_path, "postgres", "postgres") as pid:
+        assert observe(lambda: is_writable(str(tmp_path), os.geteuid())) is False
+        (tmp_path / "postmaster.pid").write_text(f"{pid}\n")
+        assert observe(lambda: is_writable(str(tmp_path), os.geteuid())) is None
+
+
 @pytest.mark.parametrize(("port", "expected"), [(7, False), (70, True)], ids=["this server", "another server"])
 def test_hidden_redis_is_not_fenced_unless_it_has_another_port(tmp_path, port, expected):
     files = {"data_dir": tmp_path, "log_file": tmp_path / "log", "config_file": tmp_path / "redis.conf"}

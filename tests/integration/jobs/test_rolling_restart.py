@@ -99,7 +99,6 @@ def pgbench(postgres_bin: Path, bouncer: PgBouncerServer) -> Iterator[None]:
     assert processed > 0
 
 
-@pytest.mark.smoke
 async def test_settings_and_binary_change_under_load_without_a_failed_transaction(postgres_bin: Path) -> None:
     ports: dict[str, int] = {}
 

@@ -26,15 +26,15 @@ jobs:
     env:
       XDG_CACHE_HOME: /var/cache
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
         with:
           fetch-depth: 0  # one test upgrades from the last release
           persist-credentials: false
-      - uses: actions/cache@v4
+      - uses: actions/cache@v5
         with:
           path: /var/cache/quorate/bin/consul
           key: consul-${{ runner.arch }}-${{ hashFiles('tests/lab/servers/consul/*') }}
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none

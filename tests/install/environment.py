@@ -120,7 +120,7 @@ def renew_lock() -> None:
     with tempfile.TemporaryDirectory(prefix="q-lock-") as directory:
         venv = Path(directory) / "venv"
         _make_venv(venv)
-        _pip(venv, "install", "--editable", f"{ROOT}[{EXTRAS}]", "setuptools>=68", "uv", constraints=None)
+        _pip(venv, "install", "--editable", f"{ROOT}[{EXTRAS}]", "setuptools>=77.0.3", "uv", constraints=None)
         command = [str(venv / "bin/python"), "-m", "pip", "freeze", "--all", "--exclude", "pip", "--exclude-editable"]
         frozen = subprocess.run(command, check=True, capture_output=True, text=True).stdout
     pins = [line for line in frozen.splitlines() if "==" in line]

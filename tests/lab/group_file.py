@@ -40,14 +40,18 @@ def configuration(
     def urls_of(cluster: Collection[str]) -> list[JsonValue]:
         return [coordinator.url(addresses[name]) for name in sorted(addresses, key=lambda name: name != local_host) if name in cluster]
 
-    servers: ConfigTree = {"url": urls_of(addresses)}
+    credentials = {} if scenario.enables_authentication else coordinator.credentials
+    servers: ConfigTree = {"url": urls_of(addresses), **credentials}
     nodes: dict[str, ConfigTree] = {name: {"address": address, "api": f"{address}:{API_PORT}"} for name, address in addresses.items()}
     for name, host in scenario.hosts.items():
         if host.site is not None:
             nodes[name]["site"] = host.site
     if scenario.coordinator.per_site:
         servers = {
-            "sites": {str(host.site): {"url": urls_of(scenario.coordinator_cluster_of(name))} for name, host in scenario.hosts.items()}
+            "sites": {
+                str(host.site): {"url": urls_of(scenario.coordinator_cluster_of(name)), **credentials}
+                for name, host in scenario.hosts.items()
+            }
         }
     overrides = {
         key: value for key, value in scenario.group.items() if key != "vip" and not (key == ROUTING_KEY and isinstance(value, dict))

@@ -266,6 +266,7 @@ class Lab:
             settings=self.scenario.coordinator.settings.get(self.coordinator.name, {}),
             starts_quickly=not self.scenario.sites and self.scenario.busy is None,
             dns_port=None if self.scenario.routing.consul_service is None else CONSUL_DNS_PORT,
+            has_users=not self.scenario.enables_authentication,
         )
 
     def _make_outside_hosts(self, addresses: dict[str, str]) -> None:

@@ -221,6 +221,11 @@ class Scenario(StrictModel):
     def default_coordinator(self) -> str:
         return self.coordinator.type or DEFAULT_COORDINATOR
 
+    @property
+    def enables_authentication(self) -> bool:
+        """Whether its own scripts secure etcd, which the lab then leaves without users."""
+        return any("auth enable" in (step.shell or "") for step in (*self.before, *self.steps))
+
     def runs_on(self, coordinator: str | None) -> bool:
         """Return whether the scenario can run on this entry of COORDINATORS. None stands for its default."""
         return coordinator is None or self.coordinator.type in {None, COORDINATORS[coordinator].name}

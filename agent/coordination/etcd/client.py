@@ -30,7 +30,11 @@ from agent.toolkit.waiting import cancel_and_wait, discard_error, wait_for_futur
 LOGIN_TIMEOUT_S = 5.0
 LOGIN_RETRY_S = 1.0
 """How long a refused login stands, because each one costs etcd about 0.1 s of CPU time."""
+REFRESH_INTERVAL_S = 5.0
+"""The shortest time between two logins that only unanswered requests have caused."""
 MAX_WATCH_LINE_BYTES = 4 << 20
+_REQUIRE_LEADER = {"Grpc-Metadata-Hasleader": "true"}
+"""Makes a server without a leader refuse at once. It would otherwise hold the request for several seconds."""
 _TOKEN_MESSAGES = ("user name is empty", "invalid auth token", "revision of auth store is old", "revision in header is old")
 _DENIED_MESSAGES = ("permission denied", "authentication failed", "authentication is not enabled")
 _NOT_EXECUTED_MESSAGES = ("etcdserver: no leader", "raft proposal dropped", "etcdserver: too many requests", "not supported for learner")
@@ -75,7 +79,7 @@ class EtcdClient(ClusterClient):
         self._watches = self._connect(max_connections=0, trace=None)
         self._token = ""
         self._login: asyncio.Task[None] | None = None
-        self._login_due_at = clock.now()
+        self._login_due_at = self._refresh_due_at = clock.now()
 
     def _password(self) -> str:
         file = self._config.password_file
@@ -89,26 +93,46 @@ class EtcdClient(ClusterClient):
         except _LoginRequired:
             if self._config.user is None:
                 raise
+        except CoordinationError as error:
+            if token and token == self._token and isinstance(error.__cause__, OutcomeUnknown):
+                self._refresh_token()
+            raise
         if self._token in (token, ""):
+            self._token = ""  # after authentication was disabled, etcd 3.4 rejects a request that still has a token
             await self._renew_token(remaining_s(deadline, self._clock.now()))
         return await super().send(request, remaining_s(deadline, self._clock.now()))
 
-    async def _renew_token(self, timeout_s: float) -> None:
-        """Wait for a login, at most `timeout_s`. All requests share it, and it continues after one with a short timeout has given up."""
+    def _refresh_token(self) -> None:
+        """Log in again in the background, because a rebuilt or restored etcd does not answer a request with a token of its predecessor.
+
+        It first waits for the Raft index in that token. The token stays in use meanwhile, so that no renewal waits for a login after a
+        mere election.
+        """
+        now = self._clock.now()
+        if remaining_s(self._refresh_due_at, now) <= 0:
+            self._refresh_due_at = now.after(REFRESH_INTERVAL_S)
+            self._start_login()
+
+    def _start_login(self) -> asyncio.Task[None]:
+        """Return the login that is in progress or was just refused, or else a new one."""
         if self._login is None or (self._login.done() and remaining_s(self._login_due_at, self._clock.now()) <= 0):
             self._login = asyncio.create_task(self._log_in(), name="etcd login")
             self._login.add_done_callback(discard_error)
-        login = self._login
+        return self._login
+
+    async def _renew_token(self, timeout_s: float) -> None:
+        """Wait for a login, at most `timeout_s`. All requests share it, and it continues after one with a short timeout has given up."""
+        login = self._start_login()
         await wait_for_future(login, max(0.0, timeout_s))
         if not login.done() or login.cancelled():
             raise CoordinationError(f"etcd: the login of user {self._config.user} has not finished")
         login.result()
 
     async def _log_in(self) -> None:
-        self._token = ""  # after authentication was disabled, etcd 3.4 rejects a request that still has a token
         try:
             self._token = await super().send(requests.login(self._config.user or "", self._password()), LOGIN_TIMEOUT_S)
         except CoordinationRefused:
+            self._token = ""
             self._login_due_at = self._clock.now().after(LOGIN_RETRY_S)
             raise
         remember(("etcd token", id(self)), (self._token,))
@@ -140,11 +164,12 @@ class EtcdClient(ClusterClient):
         await self._watches.close()
 
     def _headers(self, request: Request[T]) -> dict[str, str]:
+        if request.path == requests.LOGIN_PATH:
+            return _REQUIRE_LEADER
         return {} if request.method == "GET" else self._token_headers()
 
     def _token_headers(self) -> dict[str, str]:
-        """The first header makes a server without a leader refuse at once. It would otherwise hold the request for several seconds."""
-        return {"Grpc-Metadata-Hasleader": "true"} | ({"Authorization": self._token} if self._token else {})
+        return _REQUIRE_LEADER | ({"Authorization": self._token} if self._token else {})
 
     def _raise_for_error(self, url: str, response: Response) -> None:
         if response.status == 200:

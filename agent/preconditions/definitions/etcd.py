@@ -78,7 +78,7 @@ async def etcd_alarms(context: Context) -> AsyncIterator[Observation]:
     Scope.MEMBER,
     Severity.WARNING,
     consequence="etcd will reach its quota and stop accepting writes",
-    remedy="Set auto-compaction-retention to 10m on every etcd server (docs/etcd.md#compaction)",
+    remedy="Set auto-compaction-mode to periodic and auto-compaction-retention to 10m on every etcd server (docs/etcd.md#compaction)",
     needs_agent=True,
     runs_while=lambda context: context.is_leader,
     confirm_s=0.0,

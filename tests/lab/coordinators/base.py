@@ -25,9 +25,19 @@ class Coordinator(ABC):
     port: ClassVar[int]
     election_message: ClassVar[str]
     """What a server logs when it has won an election."""
+    credentials: ClassVar[dict[str, str]] = {}
+    """The agents' keys for its section."""
 
     def url(self, address: str) -> str:
         return f"http://{address}:{self.port}"
+
+    def user_setup(self, _server: Server) -> list[str]:
+        """Return the command that creates the users of a new cluster, if it has any."""
+        return []
+
+    def log_in(self, _send: Send, _refusal: bytes) -> str:
+        """Return the administrator's token, if the server has refused a request for lack of one."""
+        return ""
 
     @abstractmethod
     def configuration(self, server: Server) -> dict[str, object]:

@@ -1,4 +1,4 @@
-"""etcd in the lab, with its default timing. It compacts every minute, so that a longer run includes compactions."""
+"""etcd in the lab, with the settings and the user of docs/etcd.md. It compacts every minute, so that a longer run includes that."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import base64
 import json
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, ClassVar
 from urllib.parse import urlsplit
 
 from tests.lab.coordinators.base import Coordinator, Send
@@ -16,12 +16,14 @@ if TYPE_CHECKING:
 
 PEER_PORT = 2380
 REPLACEMENT_PEER_PORT = 2390
+ROOT_PASSWORD = "lab-root-password"
 
 
 class Etcd(Coordinator):
     name = "etcd"
     port = 2379
     election_message = "became leader at term"
+    credentials: ClassVar = {"user": "quorate", "password": "lab-etcd-password"}
 
     def configuration(self, server: Server) -> dict[str, object]:
         return {
@@ -29,6 +31,7 @@ class Etcd(Coordinator):
             "listen-peer-urls": _peer_url(server, server.host.address),
             "listen-client-urls": server.url,
             "advertise-client-urls": server.url,
+            "pre-vote": True,
             "enable-grpc-gateway": True,
             "auto-compaction-mode": "periodic",
             "auto-compaction-retention": "1m",
@@ -37,8 +40,15 @@ class Etcd(Coordinator):
     def arguments(self, file: Path) -> list[str]:
         return [f"--config-file={file}"]
 
+    def user_setup(self, server: Server) -> list[str]:
+        return [str(Path(__file__).with_name("etcd-users")), server.url, self.credentials["password"], ROOT_PASSWORD]
+
+    def log_in(self, send: Send, refusal: bytes) -> str:
+        needs_token = any(text in refusal for text in (b"user name is empty", b"invalid auth token", b"is old"))
+        return str(_call(send, "auth/authenticate", name="root", password=ROOT_PASSWORD)["token"]) if needs_token else ""
+
     def save_snapshot(self, server: Server, file: Path) -> None:
-        server.run("etcdctl", f"--endpoints={server.url}", "snapshot", "save", file)
+        server.run("etcdctl", f"--endpoints={server.url}", f"--user=root:{ROOT_PASSWORD}", "snapshot", "save", file)
 
     def restore_snapshot(self, servers: Sequence[Server], file: Path) -> None:
         """etcd is restored offline. The revision goes back, which is the harder case for a client."""

@@ -32,6 +32,7 @@ class Server:
     starts_quickly: bool
     """Whether it may differ from a production setup in order to start sooner."""
     dns_port: int | None = None
+    has_users: bool = True
     is_down: bool = False
     is_replacement: bool = False
     """Whether it is a new cluster that must never join the old one."""
@@ -54,6 +55,8 @@ class Server:
         configuration = {**self.coordinator.configuration(self), **self.settings}
         file.write_text(json.dumps({key: value for key, value in configuration.items() if value != "default"}), encoding="utf-8")
         self.host.start_unit(UNIT, [str(self.program), *self.coordinator.arguments(file)], self.log, {"GOMAXPROCS": "2"}, restart=False)
+        if self.has_users and self.host.name == min(self.cluster) and (command := self.coordinator.user_setup(self)):
+            self.host.start_unit("coordinator-users", command, self.log.with_name("coordinator-users.log"), restart=False)
 
     def stop(self, signal_number: signal.Signals = signal.SIGTERM) -> None:
         """Send a signal that stops the server. The default is a clean shutdown."""

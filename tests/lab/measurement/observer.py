@@ -25,7 +25,7 @@ import threading
 import time
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -72,7 +72,7 @@ class LeaseWatch:
 
     def __init__(self, coordinator: Coordinator, addresses: Sequence[str]) -> None:
         self._coordinator = coordinator
-        self._connections = [Connection(address, coordinator.port, TIMEOUT_S) for address in addresses]
+        self._connections = [Connection(address, coordinator, TIMEOUT_S) for address in addresses]
         self._newest = (-1, -1)
         self._reported: tuple[object, ...] = ()
 
@@ -133,7 +133,7 @@ class CoordinatorWatch:
     def __init__(self, coordinator: Coordinator, servers: dict[str, str]) -> None:
         self._coordinator = coordinator
         self._names = {address: name for name, address in servers.items()}
-        self._connections = {address: Connection(address, coordinator.port, TIMEOUT_S) for address in servers.values()}
+        self._connections = {address: Connection(address, coordinator, TIMEOUT_S) for address in servers.values()}
         self._current_address = next(iter(self._connections))
         self._leader: str | None = None
         self._accepts_writes = False
@@ -173,14 +173,20 @@ class CoordinatorWatch:
                 emit(coordinator_leader=leader)
 
 
-def forward_request(request: dict[str, object]) -> None:
+def forward_request(coordinator: Coordinator, request: dict[str, object]) -> None:
     """Send an HTTP request for the lab, and print the response."""
     url = urlsplit(str(request["url"]))
     connection = http.client.HTTPConnection(str(url.hostname), url.port, timeout=float(str(request["timeout_s"])))
     try:
         body = str(request.get("body") or "").encode() or None
+        path = url.path + (f"?{url.query}" if url.query else "")
+        if url.port == coordinator.port:
+            with closing(Connection(connection.host, coordinator, float(str(request["timeout_s"])))) as server:
+                status, text = server.exchange(str(request["method"]), path, body or b"")
+            emit(token=request["token"], status=status, text=text.decode(errors="replace"))
+            return
         headers = {"Authorization": f"Bearer {request['bearer']}"} if request.get("bearer") else {}
-        connection.request(str(request["method"]), url.path + (f"?{url.query}" if url.query else ""), body, headers)
+        connection.request(str(request["method"]), path, body, headers)
         response = connection.getresponse()
         emit(token=request["token"], status=response.status, text=response.read().decode(errors="replace"))
     except REQUEST_ERRORS as error:
@@ -197,7 +203,7 @@ def main() -> int:
         threading.Thread(target=target, daemon=True).start()
     pool = ThreadPoolExecutor(8)
     for line in sys.stdin:
-        pool.submit(forward_request, json.loads(line))
+        pool.submit(forward_request, coordinator, json.loads(line))
     pool.shutdown(wait=False, cancel_futures=True)
     return 0
 

@@ -60,7 +60,8 @@ class Prober:
             with contextlib.suppress(ConfigurationError):
                 current_secret(file)
         outcome = await self._run(timeout_s)
-        return replace(outcome, result=without_secrets(outcome.result))
+        result = without_secrets(outcome.result)
+        return outcome if result is outcome.result else replace(outcome, result=result)
 
     async def _run(self, timeout_s: float) -> Outcome:
         if self._stuck is not None:
@@ -121,7 +122,7 @@ def _secret_files_of_plugin(check: AnyCheck) -> tuple[Path, ...]:
 def without_secrets(result: Result) -> Result:
     """Return the result with its message and log masked. Its facts are masked when they are converted to text."""
     sentence, *log = (mask(str(line)[:MAX_TEXT_LENGTH]) for line in (result.sentence, *islice(result.log, MAX_LOG_LINES)))
-    return replace(result, sentence=sentence, log=tuple(log))
+    return result if (sentence, tuple(log)) == (result.sentence, result.log) else replace(result, sentence=sentence, log=tuple(log))
 
 
 def error_outcome(error: BaseException, log: tuple[str, ...] = ()) -> Outcome:

@@ -14,6 +14,8 @@ MAX_FIRST_DELAY_S = 1.0
 """The first run happens within this time, or within one interval if that is shorter."""
 JITTER = 0.05
 """Each tick is delayed from its position on the grid by up to this fraction of the interval."""
+MAX_STEP_S = 0.1
+"""Within that delay, ticks are rounded up to shared moments this far apart. To wake for each alone would cost more than most checks do."""
 
 
 @dataclass(slots=True)
@@ -65,9 +67,10 @@ class Timetable:
         every_ns = _ns(schedule.every_s)
         # Compute the next tick on the grid, after both now and the tick that was due, so that jitter does not accumulate.
         tick = max(0, math.floor((max(now_ns, schedule.due_ns) - schedule.anchor_ns) / every_ns) + 1)
-        schedule.due_ns = schedule.anchor_ns + tick * every_ns + _ns(schedule.every_s * JITTER * fraction)
-        if schedule.is_batched:
-            schedule.due_ns += -schedule.due_ns % NANOSECONDS
+        max_delay_s = schedule.every_s * JITTER
+        step_s = min(max_delay_s, MAX_STEP_S)
+        due_ns = schedule.anchor_ns + tick * every_ns + _ns((max_delay_s - step_s) * fraction)
+        schedule.due_ns = due_ns + -due_ns % (NANOSECONDS if schedule.is_batched else max(1, _ns(step_s)))
 
 
 def _ns(seconds: float) -> int:

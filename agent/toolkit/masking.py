@@ -54,6 +54,8 @@ _PLACES = tuple(
 )
 """Patterns whose last group is a secret. Each is tried only on a text that contains its hint."""
 _QUERY = re.compile(r"https?://[^\s?]{0,2000}+\?([^\s#]*[^\s#:,;.)'\"])", re.IGNORECASE)
+_ANY_PLACE = re.compile(r"pass|pwd|secret|token|authorization|cookie|key|bearer|basic|with args|>>>|[@?]")
+"""In lower case, every ASCII text that one of the patterns above matches contains one of these. Most messages contain none."""
 _PARAMETER = re.compile(r"(?:([^&=]*+)=)?([^&]*)")
 
 
@@ -120,8 +122,10 @@ def mask(text: str, also: Iterable[str] = ()) -> str:
     found = [form for form in _registry.forms if form in text]
     for form in sorted(found, key=len, reverse=True):
         text = text.replace(form, MASK)
-    for form in sorted({form for secret in also if secret for form in _forms(secret)}, key=len, reverse=True):
+    for form in sorted({form for secret in also if secret for form in _forms(secret)}, key=len, reverse=True) if also else ():
         text = re.sub(rf"(?<!\w){re.escape(form)}(?!\w)", MASK, text)
+    if text.isascii() and _ANY_PLACE.search(text.lower()) is None:
+        return text
     spans = [*_placed_spans(text)]
     spans += (span for name, span in _query_values(text) if _is_secret_parameter(name) or not _PLAIN.fullmatch(text[slice(*span)]))
     pieces = []

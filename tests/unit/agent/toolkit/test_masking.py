@@ -2,6 +2,7 @@ from __future__ import annotations
 
 import html
 import json
+import re
 import time
 from pathlib import Path
 from urllib.parse import quote, quote_plus
@@ -11,6 +12,7 @@ import pytest
 from actions.base import ActionError
 from agent.configuration.effective import effective_configuration
 from agent.configuration.loader import parse
+from agent.toolkit import masking
 from agent.toolkit.masking import MASK, MAX_VERSIONS, mask, remember, secrets_in_headers, secrets_in_variables
 from agent.toolkit.secrets import read_secret
 from agent.toolkit.text import clean
@@ -117,3 +119,14 @@ def test_repetitive_text_is_masked_quickly(piece: str) -> None:
     started_s = time.process_time()
     mask(piece * (4000 // len(piece)) + "?</")
     assert time.process_time() - started_s < 1, "it needs under 0.1 s unless a pattern backtracks"
+
+
+def test_shortcut_for_plain_text_changes_no_result(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The words come from the patterns, so a new keyword is covered."""
+    words = {word for _, pattern in masking._PLACES for word in re.findall(r"[a-z][a-z ]{2,}", pattern.pattern)}
+    keys = {*words, *(f"{first}{second}" for first in words for second in ("word", "_key")), "\u017fecret"}
+    shapes = ("{}=V", '"{}": "V"', "{}: V", "<{}>V</a>", "--{} V", "{} V", "{}: 'V'", ">>> '{} V'", "a://{}:V@b", "http://a/?{}=V")
+    texts = [shape.replace("V", "abc123xyz").format(case(key)) for shape in shapes for key in keys for case in (str.lower, str.upper)]
+    with_shortcut = list(map(mask, texts))
+    monkeypatch.setattr(masking, "_ANY_PLACE", re.compile(""))
+    assert with_shortcut == list(map(mask, texts))

@@ -62,6 +62,8 @@ class Result:
     """Why it is not healthy, the most important first: identifiers from a fixed set, such as `disk_full`. Alerts name them."""
     is_alert_only: bool = field(default=False, kw_only=True)
     """It is unhealthy, but the target itself may be working. Failovers, remediations, traffic splits and gates treat it as unknown."""
+    trigger_status: Status | None = field(default=None, kw_only=True)
+    """If it is set, failovers, remediations and traffic splits use it instead. A check without `level` sets that of its liveness test."""
 
 
 class Unit(StrEnum):
@@ -143,6 +145,8 @@ class Check(abc.ABC, Generic[OptionsT]):
     levels: ClassVar[frozenset[Level]]
     default_level: ClassVar[Level] = Level.LIVENESS
     """The level of a check without `level`. It applies only to built-in types, because an agent may never import a plugin."""
+    option_levels: ClassVar[Mapping[Level, Sequence[str]]] = {}
+    """The options that have no effect below a level, which `config check` reports. It too applies only to built-in types."""
     measurements: ClassVar[Sequence[Measurement[Any]]] = ()
     part: ClassVar[str] = ""
     """The component under which the check is listed at /health/PART, in addition to /health."""

@@ -24,7 +24,7 @@ from agent.toolkit.units import parse_duration_s
 from checks.base import CheckOptions, Facts, Level, Measurement, Result, Status, Unit
 from checks.findings import Cause, Finding, conclude, degraded, healthy, joined, unhealthy
 from checks.http_client import BaseUrl, HttpClient, HttpSession, parse_json
-from checks.network import ProbeFailed, Progress, Reason, TargetCheck
+from checks.network import ProbeFailed, Progress, Reason, TargetCheck, unless_untestable
 from checks.secret_file import at_most_one, secret_of
 from checks.tls_trust import TlsCheckOptions
 
@@ -139,6 +139,7 @@ class ConsulCheck(TargetCheck[ConsulOptions]):
     options_model: ClassVar[type[CheckOptions]] = ConsulOptions
     levels: ClassVar[frozenset[Level]] = frozenset(Level)
     part: ClassVar[str] = "leadership"
+    option_levels: ClassVar = {Level.READINESS: ("peers",), Level.DEEP: ("read_key", "slow_after")}
     measurements = MEASUREMENTS
     asks: ClassVar[str] = "a Consul server: leader election, peers and read latency"
     example: ClassVar[str] = """\
@@ -172,9 +173,16 @@ consul:
             peers = _parse(_TEXTS, await session.get("/v1/status/peers"), session.name)
             if self.level is Level.READINESS:
                 return self._evaluate(ConsulFacts(leader, peers))
-            latency_s = await self._time_consistent_read(session)
-            autopilot = _parse(_AUTOPILOT, await session.get("/v1/operator/autopilot/health"), session.name, also_accepted=429)
-            return self._evaluate(ConsulFacts(leader, peers, autopilot, latency_s, await _raft_multiplier(session)))
+            latency_s = await unless_untestable(self._time_consistent_read(session))
+            autopilot = await unless_untestable(_autopilot(session))
+            facts = ConsulFacts(
+                leader,
+                peers,
+                None if isinstance(autopilot, Finding) else autopilot,
+                None if isinstance(latency_s, Finding) else latency_s,
+                await _raft_multiplier(session),
+            )
+            return self._evaluate(facts, *(part for part in (latency_s, autopilot) if isinstance(part, Finding)))
 
     async def _time_consistent_read(self, session: HttpSession) -> float:
         """Return the duration of a consistent read, which the leader confirms with a majority."""
@@ -182,9 +190,9 @@ consul:
         _require_status(response, session.name, also_accepted=404)
         return response.took_s
 
-    def _evaluate(self, facts: ConsulFacts) -> Result:
+    def _evaluate(self, facts: ConsulFacts, *untested: Finding) -> Result:
         summary = f"{self._client.name} reports leader {clean(facts.leader, 80)} and {len(facts.peers)} server(s)"
-        findings = (healthy(summary), *self._findings(facts))
+        findings = (*untested[:1], healthy(summary), *self._findings(facts))
         return conclude(findings, joined(findings), facts)
 
     def _findings(self, facts: ConsulFacts) -> Iterator[Finding]:
@@ -217,6 +225,10 @@ async def _leader(session: HttpSession) -> str:
     if response.status == 500 and "leader" in response.text.lower():
         return ""
     return _parse(_TEXT, response, session.name)
+
+
+async def _autopilot(session: HttpSession) -> Autopilot:
+    return _parse(_AUTOPILOT, await session.get("/v1/operator/autopilot/health"), session.name, also_accepted=429)
 
 
 async def _raft_multiplier(session: HttpSession) -> float | None:

@@ -1,12 +1,14 @@
-"""Recognises a crash loop: a container or unit that is restarted again and again, and so is running whenever it is probed."""
+"""Recognises a crash loop: a container, task or unit that is restarted again and again, and so is running whenever it is probed."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from pydantic import TypeAdapter
 
+from agent.toolkit.swarm import Task
+from agent.toolkit.text import clean
 from checks.base import Level
 from checks.default_level import DefaultLevelOptions
 from checks.findings import Cause, Finding, alert_only
@@ -16,6 +18,7 @@ from checks.stored_entries import StoredEntries
 
 RESTARTS = 3
 WINDOW_S = 600
+_RATE = f"at least {RESTARTS} restarts in {WINDOW_S // 60} min"
 
 
 class RestartWatchOptions(DefaultLevelOptions, StatefulOptions):
@@ -59,9 +62,36 @@ class RestartWatch:
         known = self._restarts | {name: restarts for name, restarts in stored.items() if restarts.recent_wall_s(now_wall_s)}
         self._restarts = {name: known.get(name, Restarts(count)).updated(count, now_wall_s) for name, count in counts.items()}
         await self._stored.save({name: restarts for name, restarts in self._restarts.items() if restarts.seen_wall_s}, progress)
-        rate = f"at least {RESTARTS} restarts in {WINDOW_S // 60} min"
         return [
-            alert_only(Cause.CRASH_LOOP, f"{name} is in a crash loop: {rate}, and {restarts.count} in all")
+            alert_only(Cause.CRASH_LOOP, f"{name} is in a crash loop: {_RATE}, and {restarts.count} in all")
             for name, restarts in self._restarts.items()
             if len(restarts.seen_wall_s) == RESTARTS
         ]
+
+
+class TaskWatch:
+    """Follows the tasks of a Swarm service. It remembers the last few of each replica, because Swarm may keep no history."""
+
+    def __init__(self) -> None:
+        self._recent: dict[str, list[Task]] = {}
+
+    def findings(self, service: str, tasks: Sequence[Task], now_wall_s: float) -> list[Finding]:
+        """Take a reading, and return a finding for each replica in a crash loop."""
+        slots = {task.slot: {known.identity: known for known in self._recent.get(task.slot, ())} for task in tasks}
+        for task in tasks:
+            slots[task.slot][task.identity] = task
+        self._recent = {
+            slot: sorted(known.values(), key=lambda task: task.created_wall_s)[-RESTARTS - 1 :] for slot, known in slots.items()
+        }
+        findings = []
+        for slot, recent in sorted(self._recent.items()):
+            if _is_crash_loop(recent, now_wall_s):
+                error = next((f" ({clean(task.error)})" for task in reversed(recent) if task.error), "")
+                findings.append(alert_only(Cause.CRASH_LOOP, f"{service}.{slot} is in a crash loop: {_RATE}{error}"))
+        return findings
+
+
+def _is_crash_loop(tasks: Sequence[Task], now_wall_s: float) -> bool:
+    """Return whether the tasks ended by themselves in quick succession. An update or a drained node is not a crash."""
+    is_unplanned = all(task.revision == tasks[-1].revision and task.state != "shutdown" for task in tasks)
+    return len(tasks) > RESTARTS and is_unplanned and abs(now_wall_s - tasks[1].created_wall_s) <= WINDOW_S

@@ -10,17 +10,17 @@ import asyncio
 import math
 import re
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from importlib import import_module
 from typing import Annotated, ClassVar
 
 from pydantic import AfterValidator, Field, model_validator
 
 from agent.toolkit.clock import SystemClock
-from agent.toolkit.docker_client import SDK_MODULE, Container, ContainerState, DockerClient, DockerError, Replicas
-from agent.toolkit.text import clean
+from agent.toolkit.docker_client import SDK_MODULE, Container, ContainerState, DockerClient, DockerError
+from agent.toolkit.text import as_suffix, clean
 from checks.base import CheckOptions, Facts, FactsT, Level, Measurement, Result, Status, Unit
-from checks.crash_loop import RestartWatch, RestartWatchOptions
+from checks.crash_loop import RestartWatch, RestartWatchOptions, TaskWatch
 from checks.findings import Cause, Finding, alert_only, conclude, degraded, healthy, joined, unhealthy, unknown
 from checks.network import Progress, Reason, TargetCheck
 from checks.tls_trust import TlsCheckOptions, explain_connect_error
@@ -101,7 +101,14 @@ MEASUREMENTS: tuple[Measurement[Facts], ...] = (
 )
 
 
-_Reading = tuple[Finding, Mapping[str, Container], Facts | None]
+@dataclass(frozen=True, slots=True)
+class _Reading:
+    """`finding` says whether it runs, and `further` what else is wrong."""
+
+    finding: Finding
+    facts: Facts | None = None
+    containers: Mapping[str, Container] = field(default_factory=dict)
+    further: tuple[Finding, ...] = ()
 
 
 class DockerCheck(TargetCheck[DockerOptions]):
@@ -110,6 +117,7 @@ class DockerCheck(TargetCheck[DockerOptions]):
     kind: ClassVar[str] = "docker"
     options_model: ClassVar[type[CheckOptions]] = DockerOptions
     levels: ClassVar[frozenset[Level]] = frozenset(Level)
+    option_levels: ClassVar = {Level.DEEP: ("image",)}
     measurements = MEASUREMENTS
     asks: ClassVar[str] = "a Docker container, or the replicas of a Compose or Swarm service"
     example: ClassVar[str] = """\
@@ -117,7 +125,7 @@ shop-container:
   type: docker                       # liveness: running; readiness: its health check passes, no crash loop; deep: no restart
   container: shop                    # or one of the next two keys
   #compose_service: shop/web         # PROJECT/SERVICE
-  #swarm_service: shop_web           # the Docker Engine must be a manager
+  #swarm_service: shop_web           # STACK_SERVICE; the Docker Engine must be a manager
   #replicas: 3                       # how many must run; default: as many as Compose has created, or as Swarm wants
   host: unix:///var/run/docker.sock  # or tcp://HOST:PORT, context://NAME, or env (DOCKER_HOST or the current context)
   #ca: /etc/quorate/tls/ca.pem       # and the other TLS keys, as for http; any of them enables TLS over tcp://
@@ -129,24 +137,34 @@ shop-container:
         import_module(SDK_MODULE)  # a check is built in a worker or a thread, and no run has to wait for this
         self._restarts: int | None = None
         self._watch = RestartWatch(level, options, options.host)
+        self._tasks = TaskWatch()
         self._engine = DockerClient(options.host, math.inf, options.client_tls)
 
     async def _probe_target(self, progress: Progress) -> Result:
         progress.enter(f"querying {self.options.host}", local_reason=Reason.LOCAL)
-        target = self.options.container
         try:
             async with asyncio.timeout(TIMEOUT_SHARE * progress.timeout_s):
-                finding, containers, facts = await (self._read_service() if target is None else self._read_container(target))
+                reading = await self._read()
         except TimeoutError:
             return alert_only(Cause.TIMEOUT, f"Docker did not respond within {progress.timeout_s:g} s").result()
         except DockerError as error:
             return _engine_failure(error).result()
-        if facts is None:
-            return finding.result()
-        counts = {name: container.restarts for name, container in containers.items()}
+        if reading.facts is None:
+            return reading.finding.result()
+        if self.options.has_default_level:
+            progress.trigger_status = reading.finding.trigger_status
+        counts = {name: container.restarts for name, container in reading.containers.items()}
         crash_loops = await self._watch.findings(counts, SystemClock().wall_s(), progress)
-        findings = (*crash_loops[:1], finding)
-        return conclude(findings, joined(findings), facts)
+        findings = (*crash_loops[:1], *reading.further, reading.finding)
+        return conclude(findings, joined(findings), reading.facts)
+
+    async def _read(self) -> _Reading:
+        options = self.options
+        if options.container is not None:
+            return await self._read_container(options.container)
+        name = options.compose_service or options.swarm_service or ""
+        reading = await (self._read_swarm(name) if options.compose_service is None else self._read_compose(name))
+        return reading or _Reading(unhealthy(Cause.NOT_FOUND, f"service {name} does not exist"))
 
     async def _read_container(self, name: str) -> _Reading:
         container = await self._engine.inspect(name)
@@ -154,31 +172,40 @@ shop-container:
         if container.state is ContainerState.RUNNING:  # restarts are reported only while it is running
             self._restarts = container.restarts
         finding = evaluate(self.options, self.level, container, container.restarts - previous_restarts)
-        return finding, {name: container}, DockerFacts(container.state.value, container.health, container.restarts, container.image)
+        facts = DockerFacts(container.state.value, container.health, container.restarts, container.image)
+        tests_image = self.options.has_default_level and container.state is ContainerState.RUNNING
+        return _Reading(finding, facts, {name: container}, tuple(_deep_findings(self.options, container, 0)) if tests_image else ())
 
-    async def _read_service(self) -> _Reading:
-        options = self.options
-        name = options.compose_service or options.swarm_service or ""
-        containers: Mapping[str, Container] = {}
-        if options.compose_service is None:
-            replicas = await self._engine.swarm_replicas(name)
-        else:
-            containers = await self._engine.compose_containers(*name.split("/"))
-            running = [container for container in containers.values() if container.state is ContainerState.RUNNING]
-            ready = [container for container in running if container.health not in ("starting", "unhealthy")]
-            replicas = Replicas(len(containers), len(running), len(ready)) if containers else None
-        if replicas is None:
-            return unhealthy(Cause.NOT_FOUND, f"service {name} does not exist"), {}, None
-        is_liveness = self.level is Level.LIVENESS
-        facts = ServiceFacts(replicas.running if is_liveness else replicas.ready, options.replicas or replicas.expected)
-        sentence = f"{facts.running} of {facts.expected} replicas of {name} are {'running' if is_liveness else 'ready'}"
+    async def _read_compose(self, name: str) -> _Reading | None:
+        containers = await self._engine.compose_containers(*name.split("/"))
+        if not containers:
+            return None
+        running = [container for container in containers.values() if container.state is ContainerState.RUNNING]
+        ready = [container for container in running if container.health not in ("starting", "unhealthy")]
+        facts = ServiceFacts(len(running if self.level is Level.LIVENESS else ready), self.options.replicas or len(containers))
+        return _Reading(self._replicas_finding(name, facts), facts, containers)
+
+    async def _read_swarm(self, name: str) -> _Reading | None:
+        service = await self._engine.swarm_service(name)
+        if service is None:
+            return None
+        further = self._tasks.findings(name, service.tasks, SystemClock().wall_s())[:1]
+        if service.is_update_paused:
+            further.append(degraded(Cause.UPDATE_PAUSED, f"the update of {name} has failed and is paused (see: docker service ps {name})"))
+        facts = ServiceFacts(service.serving, self.options.replicas or service.expected)
+        waiting = (
+            clean(task.error) for task in service.tasks if task.error and task.state == "pending" and task.desired_state == "running"
+        )
+        finding = self._replicas_finding(name, facts, next(waiting, ""))
+        return _Reading(finding, facts, further=tuple(further) if self._watch.is_enabled else ())
+
+    def _replicas_finding(self, name: str, facts: ServiceFacts, reason: str = "") -> Finding:
         if not facts.expected:
-            finding = unhealthy(Cause.TOO_FEW_REPLICAS, f"{name} has no tasks: it is scaled to 0, or no node meets its constraints")
-        elif facts.running >= facts.expected:
-            finding = healthy(sentence)
-        else:
-            finding = (degraded if facts.running else unhealthy)(Cause.TOO_FEW_REPLICAS, sentence)
-        return finding, containers, facts
+            return unhealthy(Cause.TOO_FEW_REPLICAS, f"{name} has no tasks: it is scaled to 0, or no node meets its constraints")
+        sentence = f"{facts.running} of {facts.expected} replicas of {name} are {'running' if self.level is Level.LIVENESS else 'ready'}"
+        if facts.running >= facts.expected:
+            return healthy(sentence)
+        return (degraded if facts.running else unhealthy)(Cause.TOO_FEW_REPLICAS, f"{sentence}{as_suffix(reason)}")
 
 
 def _engine_failure(error: DockerError) -> Finding:

@@ -99,6 +99,7 @@ class EtcdCheck(TargetCheck[EtcdOptions]):
     options_model: ClassVar[type[CheckOptions]] = EtcdOptions
     levels: ClassVar[frozenset[Level]] = frozenset(Level)
     part: ClassVar[str] = "leadership"
+    option_levels: ClassVar = {Level.DEEP: ("peers", "slow_after")}
     measurements = MEASUREMENTS
     asks: ClassVar[str] = "an etcd server: leader election, alarms, peers and database size"
     example: ClassVar[str] = """\
@@ -148,7 +149,7 @@ etcd:
         if metrics.is_almost_full:
             yield degraded(Cause.DISK_ALMOST_FULL, _size(metrics))
         elif metrics.has_large_history:
-            sentence = f"it keeps {metrics.kept_revisions:,} revisions, and {_size(metrics)}. Set auto-compaction-retention"
+            sentence = f"it keeps {metrics.kept_revisions:,} revisions, and {_size(metrics)}. Enable compaction (docs/etcd.md#compaction)"
             yield degraded(Cause.CONFIGURATION_ERROR, sentence)
         if latency_s > options.slow_after:
             sentence = f"a request through the quorum took {latency_s * 1000:.0f} ms (slow_after: {options.slow_after * 1000:g} ms)"

@@ -46,6 +46,7 @@ class Cause(StrEnum):
     RESTARTED = auto()
     SHUTTING_DOWN = auto()
     STARTING_UP = auto()
+    UPDATE_PAUSED = auto()
     WRONG_IMAGE = auto()
     # Responses.
     NAME_SERVER_FAILING = auto()
@@ -90,6 +91,7 @@ class Cause(StrEnum):
     TOO_FEW_STANDBYS = auto()
     WRONG_ROLE = auto()
     # Clusters.
+    BID_LOST = auto()
     CLUSTER_API_DOWN = auto()
     CLUSTER_DOWN = auto()
     CREDENTIALS_EXPIRE_SOON = auto()
@@ -114,6 +116,10 @@ class Finding(NamedTuple):
     sentence: str
     cause: Cause | None
     is_alert_only: bool = False
+
+    @property
+    def trigger_status(self) -> Status:
+        return Status.UNKNOWN if self.is_alert_only else self.status
 
     def result(self, facts: Facts | None = None) -> Result:
         """Return a check result that has this finding as its only finding."""

@@ -120,6 +120,7 @@ class HttpCheck(TargetCheck[HttpOptions]):
     kind: ClassVar[str] = "http"
     options_model: ClassVar[type[CheckOptions]] = HttpOptions
     levels: ClassVar[frozenset[Level]] = frozenset(Level)
+    option_levels: ClassVar = {Level.DEEP: ("degraded_before_expiry",)}
     measurements = MEASUREMENTS
     asks: ClassVar[str] = "an HTTP endpoint: status code, JSON or text in the body, response time and certificate expiry"
     example: ClassVar[str] = """\
@@ -149,6 +150,7 @@ web:
         super().__init__(level, options, options.url)
         self._is_deep = level is Level.DEEP or options.has_default_level
         self._url = _parse_url(options.url)
+        self._tls = options.client_tls
         self._headers = {name: content.get_secret_value() for name, content in options.headers.items()}
         if options.body is not None:
             self._headers = _merged({"Content-Type": _content_type(options.body)}, self._headers)
@@ -166,7 +168,7 @@ web:
     async def _probe_target(self, progress: Progress) -> Result:
         options = self.options
         from_file = {} if options.headers_file is None else await _read_headers(options.headers_file, progress)
-        request = _Request(options.method, self._url, _merged(self._headers, from_file), options.body, options.client_tls)
+        request = _Request(options.method, self._url, _merged(self._headers, from_file), options.body, self._tls)
         self._session_for(request)
         self._expires_wall_s = None
         started_s = progress.elapsed_s

@@ -184,6 +184,8 @@ class Progress:
     started: float = field(default_factory=time.monotonic)
     timeout_s: float = math.inf
     """The timeout of the whole probe, for code that passes it on."""
+    trigger_status: Status | None = None
+    """It becomes `Result.trigger_status`, even if a later step fails or hangs."""
 
     def enter(self, step: str, *, local_reason: Reason | None = None) -> None:
         """Begin a new step. With `local_reason`, a deadline that passes during it is a local failure with that reason."""
@@ -195,6 +197,10 @@ class Progress:
     def elapsed_s(self) -> float:
         return time.monotonic() - self.started
 
+    @property
+    def remaining_s(self) -> float:
+        return self.timeout_s - self.elapsed_s
+
 
 async def run_probe(target: str, timeout_s: float, progress: Progress, probe: Awaitable[Result]) -> Result:
     """Await `probe` and return its result. A failure or a timeout becomes a result too; only cancellation is raised."""
@@ -202,13 +208,16 @@ async def run_probe(target: str, timeout_s: float, progress: Progress, probe: Aw
     result = outcome.finding.result() if isinstance(outcome, Failure) else outcome
     latency_s = progress.elapsed_s
     progress.log.add(f"{latency_s:.3f} s: {result.status}: {result.sentence}")
-    return replace(result, latency_s=latency_s, log=tuple(progress.log.lines))
+    return replace(result, latency_s=latency_s, log=tuple(progress.log.lines), trigger_status=progress.trigger_status)
 
 
-async def attempt(target: str, timeout_s: float, progress: Progress, probe: Awaitable[T]) -> T | Failure:
-    """Await `probe`, which may be one of several, and return its value or its failure. Only cancellation is raised."""
+async def attempt(target: str, timeout_s: float, progress: Progress, probe: Awaitable[T], *, spent_s: float = 0.0) -> T | Failure:
+    """Await `probe`, which may be one of several, and return its value or its failure. Only cancellation is raised.
+
+    `spent_s` is the part of the timeout that earlier probes have used.
+    """
     try:
-        async with asyncio.timeout(timeout_s) as deadline:
+        async with asyncio.timeout(timeout_s - spent_s) as deadline:
             return await probe
     except ProbeFailed as probe_error:
         return _clarify_early_close(probe_error.failure, target, progress)
@@ -219,6 +228,16 @@ async def attempt(target: str, timeout_s: float, progress: Progress, probe: Awai
     except Exception as error:  # noqa: BLE001 - a check never raises; an unexpected error is reported as internal
         progress.log.error = error
         return Failure(Reason.LOCAL, f"the check of {target} failed with an internal error ({type(error).__name__})", Cause.INTERNAL_ERROR)
+
+
+async def unless_untestable(part: Awaitable[T]) -> T | Finding:
+    """Await one part of a probe. If it cannot be tested, as for lack of a privilege, return that finding so that the others still run."""
+    try:
+        return await part
+    except ProbeFailed as error:
+        if error.failure.status is not Status.UNKNOWN:
+            raise
+        return error.failure.finding
 
 
 class TargetCheck(Check[OptionsT]):

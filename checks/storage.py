@@ -1,7 +1,7 @@
 """Check that a file system, such as a data disk or a network share, is mounted, accepts writes in time and has free space.
 
 A share whose server is gone can block any process that accesses it indefinitely, and no signal interrupts that. A separate process
-therefore makes the access. While one still hangs, no other is started, and the check does not wait for it.
+therefore makes the access. While a read or a write still hangs, no other is started, and the check does not wait for it.
 """
 
 from __future__ import annotations
@@ -36,6 +36,7 @@ try:
     result = {"mounted": os.path.ismount(path), "blocks": [stats.f_bavail, stats.f_blocks, stats.f_frsize]}
     result["inodes"] = [stats.f_favail, stats.f_files]
     if test_file:
+        print(json.dumps(result), flush=True)
         file = os.path.join(path, test_file)
         if os.path.lexists(file):
             os.unlink(file)
@@ -109,6 +110,7 @@ class StorageCheck(TargetCheck[StorageOptions]):
     levels: ClassVar[frozenset[Level]] = frozenset(Level)
     part: ClassVar[str] = "storage"
     default_level: ClassVar[Level] = Level.DEEP
+    option_levels: ClassVar = {Level.READINESS: ("writes",), Level.DEEP: ("degraded_below_percent", "unhealthy_below_percent")}
     measurements = MEASUREMENTS
     asks: ClassVar[str] = "a file system: mount, write test, free space and free inodes"
     example: ClassVar[str] = """\
@@ -126,16 +128,27 @@ shared-files:
     def __init__(self, level: Level, options: StorageOptions) -> None:
         super().__init__(level, options, str(options.path))
         self._last_process: asyncio.subprocess.Process | None = None
+        self._last_writer: asyncio.subprocess.Process | None = None
         self._test_file = f".quorate-check-{os.uname().nodename}-{os.getpid()}-{next(_CHECK_NUMBERS)}"
         """Unique, because other nodes may check the same share. A run removes what an interrupted run has left."""
 
     async def _probe_target(self, progress: Progress) -> Result:
         options = self.options
-        if self._last_process is not None and self._last_process.returncode is None:
-            raise ProbeFailed(Reason.TIMEOUT, f"{options.path} is hung: the previous probe is still blocked on it")
+        hung = ProbeFailed(Reason.TIMEOUT, f"{options.path} is hung: the previous probe is still blocked on it")
+        if _is_running(self._last_process) and self._last_process is not self._last_writer:
+            raise hung
+        if _is_running(self._last_writer):
+            await self._access("", progress)
+            raise hung
         # A write test needs a permission that the agent may lack, so the default level does not imply one.
         writes = options.writes and (not options.has_default_level or "writes" in options.model_fields_set)
-        test_file = self._test_file if writes and self.level is not Level.LIVENESS else ""
+        output = await self._access(self._test_file if writes and self.level is not Level.LIVENESS else "", progress)
+        facts = _parse_facts(output)
+        return self._evaluate(output, facts, self.level).result(facts)
+
+    async def _access(self, test_file: str, progress: Progress) -> dict[str, object]:
+        """Run PROGRAM and return its last report. The first precedes the write test, which may hang."""
+        options = self.options
         progress.enter("accessing the file system")
         process = self._last_process = await asyncio.create_subprocess_exec(
             *(sys.executable, "-I", "-S", "-c", PROGRAM, str(options.path), test_file),
@@ -146,16 +159,20 @@ shared-files:
         )
         assert process.stdout is not None
         try:
-            output = json.loads(await process.stdout.read(10_000) or b"{}")
+            output: dict[str, object] = json.loads(await process.stdout.readline() or b"{}")
+            if options.has_default_level:
+                progress.trigger_status = self._evaluate(output, _parse_facts(output), Level.LIVENESS).status
+            if test_file and "error" not in output:
+                self._last_writer = process
+                output = json.loads(await process.stdout.readline() or b"{}")
             await process.wait()
         finally:
             if process.returncode is None:
                 with suppress(ProcessLookupError):
                     os.kill(process.pid, signal.SIGKILL)  # it exits when the kernel lets it; do not wait
-        facts = _parse_facts(output)
-        return self._evaluate(output, facts).result(facts)
+        return output
 
-    def _evaluate(self, output: dict[str, object], facts: StorageFacts | None) -> Finding:
+    def _evaluate(self, output: dict[str, object], facts: StorageFacts | None, level: Level) -> Finding:
         options = self.options
         error = clean(str(output.get("error", "no response")))
         if facts is None:
@@ -176,11 +193,15 @@ shared-files:
         if "error" in output:
             cause = full if output.get("errno") in {errno.ENOSPC, errno.EDQUOT} else Cause.FILE_SYSTEM_ERROR
             return unhealthy(cause, f"cannot write to {options.path}: {error}")
-        if self.level is not Level.DEEP or lowest_percent >= options.degraded_below_percent:
+        if level is not Level.DEEP or lowest_percent >= options.degraded_below_percent:
             return healthy(sentence)
         if lowest_percent < options.unhealthy_below_percent:
             return unhealthy(full, f"{sentence} (unhealthy_below_percent: {options.unhealthy_below_percent:g})")
         return degraded(almost_full, f"{sentence} (degraded_below_percent: {options.degraded_below_percent:g})")
+
+
+def _is_running(process: asyncio.subprocess.Process | None) -> bool:
+    return process is not None and process.returncode is None
 
 
 def _parse_facts(output: dict[str, object]) -> StorageFacts | None:

@@ -58,4 +58,4 @@ class StoredEntries(Generic[T]):
 
 def _disk_timeout_s(progress: Progress) -> float:
     """Return the deadline for a file operation. It is short, because a slow disk must not make the probe time out."""
-    return min(DISK_TIMEOUT_S, (progress.timeout_s - progress.elapsed_s) / 3)
+    return min(DISK_TIMEOUT_S, progress.remaining_s / 3)

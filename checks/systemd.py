@@ -110,6 +110,8 @@ exporter:
         )
 
     async def _conclude(self, progress: Progress, finding: Finding, units: Iterable[Mapping[str, str]], facts: Facts) -> Result:
+        if self.options.has_default_level:
+            progress.trigger_status = finding.trigger_status
         counts = {unit.get("Id", ""): int(unit.get("NRestarts") or 0) for unit in units}
         crash_loops = await self._watch.findings(counts, SystemClock().wall_s(), progress)
         findings = (*crash_loops[:MAX_LISTED], finding)

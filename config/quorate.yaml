@@ -123,7 +123,7 @@ checks:                                # health checks by name; each has a type,
     service_status: [2xx, 3xx]         # status codes of service_url that count as healthy
     pods_wait: 5m                      # how long a pod may remain unscheduled
     building_takes: 30m                # how long provisioning a cluster, server or node may take
-    warn_before_expiry: 12h            # deep: degraded this long before credentials expire, unless they renew automatically
+    #warn_before_expiry: 12h           # deep: degraded this long before credentials expire, unless they renew automatically
     every: 15s
     timeout: 5s
   consul:
@@ -147,7 +147,7 @@ checks:                                # health checks by name; each has a type,
     type: docker                       # liveness: running; readiness: its health check passes, no crash loop; deep: no restart
     container: shop                    # or one of the next two keys
     #compose_service: shop/web         # PROJECT/SERVICE
-    #swarm_service: shop_web           # the Docker Engine must be a manager
+    #swarm_service: shop_web           # STACK_SERVICE; the Docker Engine must be a manager
     #replicas: 3                       # how many must run; default: as many as Compose has created, or as Swarm wants
     host: unix:///var/run/docker.sock  # or tcp://HOST:PORT, context://NAME, or env (DOCKER_HOST or the current context)
     #ca: /etc/quorate/tls/ca.pem       # and the other TLS keys, as for http; any of them enables TLS over tcp://
@@ -237,7 +237,7 @@ checks:                                # health checks by name; each has a type,
     role: any                          # readiness: master, replica or any
     min_replicas: 0                    # readiness: degraded if a primary has fewer replicas online
     max_lag: 16MiB                     # deep: degraded if a replica's replication lag is larger
-    silent_after: 15s                  # deep: degraded if a replication link is silent for longer
+    silent_after: 15s                  # readiness: a replica that is silent for longer is not online; deep: degraded
     slow_after: 500ms                  # deep: degraded if PING takes longer
     #write_key: quorate:check          # deep: a dedicated key for a test write on a primary; without it, nothing is written
     #queue: bull:mail:wait             # a list, set, sorted set, hash or stream whose length is read

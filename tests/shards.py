@@ -60,7 +60,7 @@ SHARDS = {
     "maintenance": _below("lab/installation/test_", "maintenance"),
     "migration": _below("lab/installation/test_", "migration group_procedures"),
     "upgrades": _below("lab/installation/test_", "upgrades"),
-    "containers": _below("lab/installation/test_", "compose containers"),
+    "containers": _below("lab/installation/test_", "compose containers swarm"),
     "installation": _below("lab/", "installation/"),
     "kubernetes-downtime": _below("lab/kubernetes/test_", "downtime"),
     "kubernetes": _below("lab/", "kubernetes/"),

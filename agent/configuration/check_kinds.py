@@ -7,16 +7,13 @@ that the file uses.
 from __future__ import annotations
 
 import functools
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 
 from agent.configuration.check_labels import label_problems
 from agent.configuration.document import Path, Problem, SourceLocation
-from agent.configuration.engine_section import instance_of
 from agent.configuration.error_messages import did_you_mean
-from agent.configuration.gate_references import checks_needed
 from agent.configuration.model import CheckEntry, Configuration
 from agent.configuration.objective import OBJECTIVE_EXPECTED, objective_ratio
-from agent.configuration.remediation_references import checks_used_by_remediations
 from agent.configuration.secrets import remember_secrets
 from agent.configuration.validation import Section, validate
 from agent.decision.severity import Severity
@@ -25,6 +22,7 @@ from checks.base import AnyCheck, CheckOptions, Level
 from checks.default_level import DefaultLevelOptions
 from checks.loading import KindUnavailable, is_plugin, known_kinds, load_kind
 
+_ASKS_FOR_NOTHING = (None, 0, (), "", "any")
 load_kind_cached = functools.cache(load_kind)
 """Cached, so that the installed packages are searched once for each check type instead of once for each check."""
 
@@ -100,41 +98,27 @@ def _uses_default_level(entry: CheckEntry) -> bool:
 
 
 def with_default_levels(configuration: Configuration) -> Configuration:
-    """Return a copy of a valid configuration in which each built-in check without `level` has its type's default level.
-
-    A check that can cause an action gets its type's lowest level instead, so that no failover or closed gate depends on a default.
-    """
-    triggering = _checks_that_trigger_actions(configuration)
-    checks = {
-        name: _with_level(entry, triggers_actions=name in triggering)
-        for name, entry in configuration.checks.items()
-        if _uses_default_level(entry)
-    }
+    """Return a copy of a valid configuration in which each built-in check without `level` has its type's default level."""
+    checks = {name: _with_default_level(entry) for name, entry in configuration.checks.items() if _uses_default_level(entry)}
     return configuration.model_copy(update={"checks": configuration.checks | checks})
 
 
-def _with_level(entry: CheckEntry, *, triggers_actions: bool) -> CheckEntry:
-    kind = load_kind_cached(entry.type)
-    level = next(level for level in Level if level in kind.levels) if triggers_actions else kind.default_level
-    entry = entry.model_copy(update={"level": level})
-    if isinstance(entry.options, DefaultLevelOptions) and not triggers_actions:
+def _with_default_level(entry: CheckEntry) -> CheckEntry:
+    entry = entry.model_copy(update={"level": load_kind_cached(entry.type).default_level})
+    if isinstance(entry.options, DefaultLevelOptions):
         entry.cache_options(entry.options.at_default_level())
     return entry
 
 
-def _checks_that_trigger_actions(configuration: Configuration) -> set[str]:
-    """Return the names of the checks that can trigger an automatic action.
-
-    These are the checks used by a service group, a gate, a traffic split or a remediation, and all checks that they depend on through
-    `requires`.
-    """
-    groups = configuration.groups.values()
-    pending = [name for group in groups for node in group.members for name in instance_of(group, node).health_checks]
-    pending += [*checks_needed(configuration), *checks_used_by_remediations(configuration)]
-    names: set[str] = set()
-    while pending:
-        name = pending.pop()
-        if name not in names:
-            names.add(name)
-            pending += configuration.checks[name].requires
-    return names
+def ignored_options(entry: CheckEntry) -> Iterator[tuple[str, Level]]:
+    """Yield each option that asks for a test which the check's level omits, with the level that it needs."""
+    options = entry.options
+    if options is None or is_plugin(entry.type):
+        return
+    if isinstance(options, DefaultLevelOptions) and options.has_default_level:  # such a check tests whatever is configured
+        return
+    levels = tuple(Level)
+    for level, keys in load_kind_cached(entry.type).option_levels.items():
+        for key in keys if levels.index(level) > levels.index(entry.level) else ():
+            if key in options.model_fields_set and getattr(options, key) not in _ASKS_FOR_NOTHING:
+                yield key, level

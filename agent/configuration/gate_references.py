@@ -16,11 +16,6 @@ def check_of(need: str) -> str:
     return need.partition("/")[0]
 
 
-def checks_needed(configuration: Configuration) -> frozenset[str]:
-    """Return the checks that any gate or side of a traffic split needs."""
-    return frozenset(map(check_of, all_needs(configuration)))
-
-
 def all_needs(configuration: Configuration) -> frozenset[str]:
     """Return the checks and components whose results the agents share for gates and traffic splits."""
     sides = (side for split in configuration.traffic.values() for side in split.sides.values())

@@ -7,7 +7,7 @@ reachable.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import ClassVar
 
 from agent.coordination.coordinator import Snapshot
@@ -43,6 +43,16 @@ class ReportedCheck:
     """The check is unhealthy, but actions must treat it as unknown, which is then its `status`."""
     is_missing: bool = False
     """A gate names a component that the check does not have."""
+    gate_status: Status | None = None
+    """The status of everything that the check tests, if `status` is only that of its liveness test. Older agents act on `status`."""
+    gate_for_s: float = 0.0
+
+    @property
+    def for_gates(self) -> ReportedCheck:
+        return self if self.gate_status is None else replace(self, status=self.gate_status, for_s=self.gate_for_s)
+
+    def aged(self, age_s: float) -> ReportedCheck:
+        return replace(self, for_s=self.for_s + age_s, gate_for_s=0.0 if self.gate_status is None else self.gate_for_s + age_s)
 
 
 @dataclass(frozen=True, slots=True)

@@ -132,7 +132,7 @@ class GateKeeper:
         while True:
             self._wakeup.clear()
             self._decide()
-            statuses = {need: check.status for need, check in self._local_checks()[0].items()}
+            statuses = {need: check.for_gates.status for need, check in self._local_checks()[0].items()}
             if statuses != published:
                 published = statuses
                 self._exchange.publish_soon()
@@ -187,8 +187,7 @@ class GateKeeper:
         for node, received in self._exchange.peer_reports().items():
             if is_current(received, now):
                 for need in checks.keys() & received.report.checks.keys():
-                    reported = received.report.checks[need]
-                    checks[need][node] = replace(reported, for_s=reported.for_s + _elapsed_s(received.received_at, now))
+                    checks[need][node] = received.report.checks[need].aged(_elapsed_s(received.received_at, now))
         return checks
 
     def _unreachable_for_s(self, node: str, now: Instant) -> float:
@@ -199,7 +198,7 @@ class GateKeeper:
     def _decide(self) -> tuple[dict[str, dict[str, ReportedCheck]], Instant]:
         """Evaluate every gate, and record an event for each one whose state changed."""
         now = self._clock.now()
-        checks = self._all_checks(now)
+        checks = {need: {node: check.for_gates for node, check in by_node.items()} for need, by_node in self._all_checks(now).items()}
         unreported = {node: ComponentHealth(None, self._unreachable_for_s(node, now)) for node in self._nodes}
         for gate in self._gates:
             health_by_need = {
@@ -337,7 +336,10 @@ def _reported_check(need: str, state: CheckState, configured_at: Instant, now: I
     if not part:
         since = None if state.for_actions is None else state.for_actions.since
         is_alert_only = state.status is Status.UNHEALTHY and state.action_status is Status.UNKNOWN
-        return ReportedCheck(state.action_status, _elapsed_s(since, now), sentence[:MAX_MESSAGE_LENGTH], is_alert_only=is_alert_only)
+        reported = ReportedCheck(state.action_status, _elapsed_s(since, now), sentence[:MAX_MESSAGE_LENGTH], is_alert_only=is_alert_only)
+        if state.for_gates is None or state.for_gates == state.for_actions:
+            return reported
+        return replace(reported, gate_status=state.for_gates.status, gate_for_s=_elapsed_s(state.for_gates.since, now))
     part_state = state.parts.get(part)
     if part_state is not None:
         return ReportedCheck(part_state.status, _elapsed_s(part_state.since, now), sentence[:MAX_MESSAGE_LENGTH])

@@ -36,13 +36,13 @@ class RiseFall:
             return f"recovering, {self.passes} of {self.rise} required passes"
         return f"{self.failures} of {self.fall} consecutive failures before it is unhealthy" if self.failures and not self.is_down else ""
 
-    def step(self, result: Result) -> RiseFall:
+    def step(self, status: Status) -> RiseFall:
         """Return the state after one more result."""
-        if result.status is Status.UNKNOWN:
+        if status is Status.UNKNOWN:
             return replace(self, status=Status.UNKNOWN, passes=0, failures=0)
-        if result.status is Status.UNHEALTHY:
+        if status is Status.UNHEALTHY:
             return self._after_failure()
-        return self._after_pass(result.status)
+        return self._after_pass(status)
 
     def _after_failure(self) -> RiseFall:
         failures = min(self.failures + 1, self.fall)
@@ -51,6 +51,8 @@ class RiseFall:
         return replace(self, status=self.last_passing_status, passes=0, failures=failures)
 
     def _after_pass(self, status: Status) -> RiseFall:
+        if status is self.status and self.passes == self.rise:
+            return self
         passes = min(self.passes + 1, self.rise)
         if self.is_down and passes < self.rise:
             return replace(self, passes=passes, failures=0)
@@ -81,22 +83,30 @@ def step_parts(before: Mapping[str, ComponentState], result: Result, rise: int, 
             return {}
         initial = ComponentState(RiseFall(rise, fall), now)
         return {name: _step(before.get(name, initial), status, now) for name, status in result.facts.parts.items()}
-    is_unknown = _status_for_actions(result) is Status.UNKNOWN
+    is_unknown = gate_status_of(result) is Status.UNKNOWN
     return {
         name: _step(part, Status.UNKNOWN, now) if is_unknown or part.missed + 1 >= fall else replace(part, missed=part.missed + 1)
         for name, part in before.items()
     }
 
 
-def step_for_actions(before: ComponentState | None, result: Result, rise: int, fall: int, now: Instant) -> ComponentState:
-    """Return the check's state after one more run, as automatic actions see it. An alert-only result does not count towards `fall`."""
-    return _step(before or ComponentState(RiseFall(rise, fall), now), _status_for_actions(result), now)
+def step_component(before: ComponentState | None, status: Status, rise: int, fall: int, now: Instant) -> ComponentState:
+    """Return a state after one more run. `before` is None for the first."""
+    return _step(before or ComponentState(RiseFall(rise, fall), now), status, now)
 
 
-def _status_for_actions(result: Result) -> Status:
+def gate_status_of(result: Result) -> Status:
+    """Return the status of a run as gates see it. An alert-only result does not count towards `fall`."""
     return Status.UNKNOWN if result.is_alert_only else result.status
 
 
+def trigger_status_of(result: Result) -> Status:
+    """Return the status of a run as failovers, remediations and traffic splits see it."""
+    return result.trigger_status or gate_status_of(result)
+
+
 def _step(before: ComponentState, status: Status, now: Instant) -> ComponentState:
-    verdict = before.verdict.step(Result(status, ""))
+    verdict = before.verdict.step(status)
+    if verdict is before.verdict and not before.missed:
+        return before
     return ComponentState(verdict, before.since if verdict.status is before.status else now)

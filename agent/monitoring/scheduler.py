@@ -18,7 +18,7 @@ import structlog
 
 from agent.decision.severity import SKIPPED, Severity
 from agent.monitoring.probing import Bug, Outcome, Prober
-from agent.monitoring.rise_fall import ComponentState, RiseFall, step_for_actions, step_parts
+from agent.monitoring.rise_fall import ComponentState, RiseFall, gate_status_of, step_component, step_parts, trigger_status_of
 from agent.monitoring.timetable import Timetable
 from agent.monitoring.worker.handle import PARALLEL, WorkerCheck
 from agent.toolkit.clock import Clock
@@ -105,8 +105,10 @@ class CheckState:
     """Why `status` is not healthy: the causes of the last run with that status."""
     failure_sentence: str = ""
     """The message of the last unhealthy run."""
-    for_actions: ComponentState | None = None
+    for_gates: ComponentState | None = None
     """The state in which alert-only results count as unknown. None before the first run."""
+    for_actions: ComponentState | None = None
+    """The same, but for a check without `level` it follows only the liveness test."""
 
     @property
     def name(self) -> str:
@@ -118,7 +120,7 @@ class CheckState:
 
     @property
     def action_status(self) -> Status:
-        """The status that failovers, remediations, traffic splits and gates must use instead of `status`."""
+        """The status that failovers, remediations and traffic splits must use instead of `status`."""
         return Status.UNKNOWN if self.for_actions is None else self.for_actions.status
 
     @property
@@ -241,29 +243,25 @@ class Scheduler:
 
     async def _run(self, entry: _Entry) -> Result:
         try:
-            skipped = self._skip_result(entry)
-            outcome = await self._probe(entry) if skipped is None else Outcome(skipped)
+            failed = self._failed_requirements(entry)
+            is_probed = all(_fails_only_above_liveness(required) for required in failed)
+            outcome = await self._probe(entry) if is_probed else Outcome(_skipped(failed[0]))
             if outcome.bug is not None:
                 _log_once(entry, outcome.bug)
             result = outcome.result
             if Cause.CONNECTION_REFUSED in result.causes and self._is_idle(entry.state.name):
                 result = Result(Status.UNKNOWN, "skipped because the service runs only on the leader", causes=(SKIPPED,))
+            elif failed and is_probed:
+                result = _skipped(failed[0], result)
             self._record_result(entry, result, outcome.measured)
             return result
         finally:
             entry.run = None
 
-    def _skip_result(self, entry: _Entry) -> Result | None:
-        """Return the result for a run that is skipped because a required check is unhealthy, or None if it can proceed.
-
-        A required check that has no verdict yet does not block the run.
-        """
-        for name in entry.state.scheduled.requires:
-            required = self._entries.get(name)
-            if required is not None and required.state.status is Status.UNHEALTHY:
-                message = required.state.last.sentence if required.state.last is not None else ""
-                return Result(Status.UNKNOWN, f"skipped because the required check {name} is unhealthy: {message}", causes=(SKIPPED,))
-        return None
+    def _failed_requirements(self, entry: _Entry) -> list[CheckState]:
+        """Return the required checks that are unhealthy. One that has no verdict yet does not count."""
+        required = (self._entries[name].state for name in entry.state.scheduled.requires if name in self._entries)
+        return [state for state in required if state.status is Status.UNHEALTHY]
 
     async def _probe(self, entry: _Entry) -> Outcome:
         timeout_s = entry.state.scheduled.timeout_s
@@ -271,7 +269,8 @@ class Scheduler:
             return await entry.runner.run(timeout_s)
         async with self._slots:
             outcome = await entry.runner.run(timeout_s)
-        entry.state = replace(entry.state, abandoned=entry.runner.abandoned)
+        if entry.runner.abandoned != entry.state.abandoned:
+            entry.state = replace(entry.state, abandoned=entry.runner.abandoned)
         return outcome
 
     def _record_result(self, entry: _Entry, result: Result, measured: Measured) -> None:
@@ -279,7 +278,7 @@ class Scheduler:
         before = entry.state
         now = self._clock.now()
         wall_s = self._clock.wall_s()
-        verdict = before.verdict.step(result)
+        verdict = before.verdict.step(result.status)
         is_failure = result.status in {Status.UNHEALTHY, Status.UNKNOWN}
         if result.status is verdict.status:
             causes = result.causes
@@ -297,7 +296,8 @@ class Scheduler:
             runs=before.runs + 1,
             failures=before.failures + is_failure,
             parts=step_parts(before.parts, result, before.scheduled.rise, before.scheduled.fall, now),
-            for_actions=step_for_actions(before.for_actions, result, before.scheduled.rise, before.scheduled.fall, now),
+            for_gates=step_component(before.for_gates, gate_status_of(result), before.scheduled.rise, before.scheduled.fall, now),
+            for_actions=step_component(before.for_actions, trigger_status_of(result), before.scheduled.rise, before.scheduled.fall, now),
             facts=result.facts or before.facts,
             facts_wall_s=before.facts_wall_s if result.facts is None else wall_s,
             recent=(*before.recent[1 - MAX_RECENT_RUNS :], RunStatus(result.status, result.latency_s)),
@@ -316,6 +316,20 @@ class Scheduler:
         if after.status is not before.status:
             for listener in tuple(self._listeners):
                 _call_listener(listener, after)
+
+
+def _fails_only_above_liveness(state: CheckState) -> bool:
+    """Return whether an unhealthy check without `level` passes its liveness test. It must then not prevent a failover by another check."""
+    return state.last is not None and state.last.trigger_status is not None and state.action_status is not Status.UNHEALTHY
+
+
+def _skipped(required: CheckState, own: Result | None = None) -> Result:
+    """Return the result of a check whose required check is unhealthy. If it has run nevertheless, its `own` result is the trigger."""
+    message = "" if required.last is None else required.last.sentence
+    sentence = f"skipped because the required check {required.name} is unhealthy: {message}"
+    if own is not None and own.status is Status.UNHEALTHY:
+        sentence = f"{own.sentence}; the required check {required.name} is unhealthy too"
+    return Result(Status.UNKNOWN, sentence, causes=(SKIPPED,), trigger_status=None if own is None else trigger_status_of(own))
 
 
 def _call_listener(listener: Listener, state: CheckState) -> None:

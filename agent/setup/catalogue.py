@@ -101,11 +101,11 @@ def _member_checks(draft: Draft, name: str, member: str, *, is_local: bool) -> C
 
 
 def _neighbour_checks(keys: Keys) -> Checks:
-    server = {key: value for key, value in keys.items() if key != "data_dir"}
+    server = {key: value for key, value in keys.items() if key not in ("data_dir", "master")}
     if keys["type"] == "tcp":
         yield "alive", server
         return
-    yield from _liveness_and_deep(server, str(keys["severity"]), {})
+    yield from _liveness_and_deep(server, str(keys["severity"]), {"master": keys["master"]} if "master" in keys else {})
     if "data_dir" in keys:
         yield from _storage_checks(Path(str(keys["data_dir"])), is_local=True)
 

@@ -13,8 +13,9 @@ import re
 import ssl
 import threading
 from collections.abc import Callable, Iterator
-from dataclasses import KW_ONLY, dataclass
+from dataclasses import KW_ONLY, dataclass, replace
 from enum import StrEnum
+from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 from urllib.parse import SplitResult, urlsplit
 
@@ -23,6 +24,7 @@ from agent.toolkit.connections import Streams, first_reachable, open_stream
 from agent.toolkit.errors import QuorateError
 from agent.toolkit.relay import Relay, ReplyTooLarge
 from agent.toolkit.resolver import addresses_of
+from agent.toolkit.swarm import SwarmService, parse_service, parse_task
 from agent.toolkit.text import as_suffix, reason_of
 from agent.toolkit.threads import in_thread
 from agent.toolkit.tls import Tls, TlsError
@@ -33,7 +35,8 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 SDK_MODULE = "agent.toolkit.docker_sdk"
-RESPONSE_LIMIT_BYTES = 4 << 20
+RESPONSE_LIMIT_BYTES = 16 << 20
+"""Enough for the task history of a Swarm service with about 1,000 replicas."""
 MAX_THREADS = 16
 """The limit for each client. A thread outlives its request only while the SDK waits for a hung disk to read its configuration."""
 NOT_MODIFIED = 304
@@ -92,16 +95,6 @@ class Container:
         return self.pid != 0
 
 
-@dataclass(frozen=True, slots=True)
-class Replicas:
-    """The number of containers of a Compose service, or of tasks of a Swarm service."""
-
-    expected: int
-    running: int
-    ready: int
-    """Those that are running, and whose own health check passes if they have one."""
-
-
 @dataclass(eq=False)
 class DockerError(QuorateError):
     """A request failed."""
@@ -155,18 +148,19 @@ class DockerClient:
             containers = [await self.inspect(identity) for identity in await self._request("list the replicas", list_ids)]
         return {container.name: container for container in containers if container.state is not ContainerState.MISSING}
 
-    async def swarm_replicas(self, service: str) -> Replicas | None:
-        """Count the tasks of a Swarm service, or return None if it does not exist. Only a manager can, from Docker 20.10 on."""
+    async def swarm_service(self, name: str) -> SwarmService | None:
+        """Return a Swarm service with its tasks, or None if it does not exist. Only a manager can, from Docker 20.10 on."""
 
-        def count(api: Client) -> Replicas | None:
-            for found in api.services({"name": [service]}, status=True):  # type: ignore[no-untyped-call]  # the filter matches prefixes
-                if found["Spec"]["Name"] == service:
-                    running = int(found["ServiceStatus"]["RunningTasks"])  # a task is running only once its health check has passed
-                    return Replicas(int(found["ServiceStatus"]["DesiredTasks"]), running, running)
-            return None
+        def find(api: Client) -> SwarmService | None:
+            similar = api.services({"name": [name]}, status=True)  # type: ignore[no-untyped-call]  # the filter matches prefixes
+            return next((parse_service(found) for found in similar if found["Spec"]["Name"] == name), None)
+
+        def with_tasks(service: SwarmService, api: Client) -> SwarmService:
+            return replace(service, tasks=tuple(map(parse_task, api.tasks({"service": [service.identity]}))))  # type: ignore[no-untyped-call]
 
         with self._explaining():
-            return await self._request("list the replicas", count)
+            service = await self._request("list the replicas", find)
+            return None if service is None else await self._request("list the tasks", partial(with_tasks, service))
 
     async def has_systemd_cgroups(self) -> bool:
         """Return whether the engine uses the systemd cgroup driver."""

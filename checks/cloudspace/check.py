@@ -88,7 +88,12 @@ class CloudspaceOptions(TlsCheckOptions):
 MEASUREMENTS: tuple[Measurement[CloudspaceFacts], ...] = (
     Measurement("api_response", Unit.SECONDS, "Response time of the API server.", lambda f: f.api_latency_s, title="API response time"),
     Measurement(
-        "ready_nodes", Unit.NONE, "Ready nodes of a pool.", lambda f: {p.name: p.ready for p in f.pools}, labels=("pool",), is_key=True
+        "ready_nodes",
+        Unit.NONE,
+        "Nodes of a pool that accept pods.",
+        lambda f: {p.name: p.ready for p in f.pools},
+        labels=("pool",),
+        is_key=True,
     ),
     Measurement("expected_nodes", Unit.NONE, "Expected nodes of a pool.", lambda f: {p.name: p.wanted for p in f.pools}, labels=("pool",)),
 )
@@ -101,6 +106,7 @@ class CloudspaceCheck(Check[CloudspaceOptions]):
     options_model: ClassVar[type[CheckOptions]] = CloudspaceOptions
     levels: ClassVar[frozenset[Level]] = frozenset(Level)
     part: ClassVar[str] = "cloudspaces"
+    option_levels: ClassVar = {Level.READINESS: ("provider", "pods_wait", "building_takes"), Level.DEEP: ("warn_before_expiry",)}
     measurements = MEASUREMENTS
     asks: ClassVar[str] = "a Kubernetes cluster and its node pools ([details](cloudspaces.md))"
     example: ClassVar[str] = """\
@@ -148,7 +154,7 @@ runners:
   service_status: [2xx, 3xx]         # status codes of service_url that count as healthy
   pods_wait: 5m                      # how long a pod may remain unscheduled
   building_takes: 30m                # how long provisioning a cluster, server or node may take
-  warn_before_expiry: 12h            # deep: degraded this long before credentials expire, unless they renew automatically
+  #warn_before_expiry: 12h           # deep: degraded this long before credentials expire, unless they renew automatically
   every: 15s
   timeout: 5s
 """

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from contextlib import aclosing
 from dataclasses import dataclass, field, replace
@@ -34,6 +35,15 @@ RECLAIM_TAINTS = frozenset(
 """These mark a node whose server the provider is about to reclaim."""
 _CONTROL_PLANE_TAINTS = frozenset({"node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"})
 _SCALE_DOWN_TAINTS = frozenset({"ToBeDeletedByClusterAutoscaler", "karpenter.sh/disrupted", "karpenter.sh/disruption"})
+_STARTUP_TAINT = re.compile(
+    r"node\.(cloudprovider\.kubernetes\.io|cluster\.x-k8s\.io)/uninitialized|karpenter\.sh/unregistered|.+/agent-not-ready"
+    r"|node\.kubernetes\.io/(not-ready|network-unavailable)|(startup|ignore)-taint\.cluster-autoscaler\.kubernetes\.io/.+"
+)
+"""A new node has these until the provider, the network or the storage driver has set it up."""
+_FAILURE_TAINT = re.compile(
+    r"node\.kubernetes\.io/(unreachable|out-of-service|disk-pressure|pid-pressure)|node\.cloudprovider\.kubernetes\.io/shutdown"
+)
+"""Memory pressure is not among them, because every pod with a resource request tolerates it."""
 _UNSCHEDULED = {"fieldSelector": "status.phase=Pending,spec.nodeName="}
 
 
@@ -49,6 +59,7 @@ class _Condition:
 @parsed(frozen=True)
 class _Taint:
     key: str
+    effect: str = "NoSchedule"
 
 
 @parsed(frozen=True)
@@ -105,7 +116,7 @@ class PollSettings:
     pods_wait_s: float = 300.0
     """Younger unscheduled pods are not counted."""
     nodes_join_s: float = 1800.0
-    """Younger nodes that have never been ready are not counted."""
+    """Younger nodes that have never been ready, or still have a startup taint, are not counted."""
     liveness_only: bool = False
 
 
@@ -164,9 +175,17 @@ class ClusterClient:
         assert api.first_response is not None
         now_wall_s = server_time_of(api.first_response, api.http.name)
         workers = [node for node in nodes if (_CONTROL_PLANE_TAINTS | _SCALE_DOWN_TAINTS).isdisjoint(node.taints)]
-        counted = tuple(node for node in workers if not _is_joining(node, now_wall_s, self._settings.nodes_join_s))
+        joining = [node for node in workers if _is_joining(node, now_wall_s, self._settings.nodes_join_s)]
+        names = {node.name for node in joining}
+        counted = tuple(node for node in workers if node.name not in names)
         regions = {node.region for node in workers}
-        return Cluster(now_wall_s, counted, len(workers) - len(counted), region=regions.pop() if len(regions) == 1 else "")
+        return Cluster(
+            now_wall_s,
+            counted,
+            len(joining),
+            region=regions.pop() if len(regions) == 1 else "",
+            starting=tuple(node for node in joining if node.is_ready),
+        )
 
     async def _add_pods(self, api: ApiSession, cluster: Cluster) -> Cluster:
         """Add the unscheduled pods to `cluster`.
@@ -196,6 +215,7 @@ def _node(item: _Node, pool_labels: Sequence[str]) -> Node:
     conditions = {condition.type: condition for condition in item.status.conditions}
     ready = conditions.get("Ready")
     taints = tuple(taint.key for taint in item.spec.taints)
+    enforced = (taint.key for taint in item.spec.taints if taint.effect != "PreferNoSchedule")
     return Node(
         name=item.metadata.name,
         pool=next((item.metadata.labels[label] for label in pool_labels if label in item.metadata.labels), ""),
@@ -208,11 +228,13 @@ def _node(item: _Node, pool_labels: Sequence[str]) -> Node:
         leaves=not RECLAIM_TAINTS.isdisjoint(taints),
         pressure=tuple(sorted(name for name, condition in conditions.items() if name.endswith("Pressure") and condition.status == "True")),
         taints=taints,
+        blocking_taint=next((key for key in enforced if _STARTUP_TAINT.fullmatch(key) or _FAILURE_TAINT.fullmatch(key)), ""),
     )
 
 
 def _is_joining(node: Node, now_wall_s: float, join_s: float) -> bool:
-    return not node.was_ready and node.created_wall_s is not None and now_wall_s - node.created_wall_s <= join_s
+    is_starting = not node.was_ready or (node.is_ready and _STARTUP_TAINT.fullmatch(node.blocking_taint) is not None)
+    return is_starting and node.created_wall_s is not None and now_wall_s - node.created_wall_s <= join_s
 
 
 def _age_s(pod: _Pod, now_wall_s: float) -> float:

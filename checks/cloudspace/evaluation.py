@@ -66,10 +66,16 @@ def evaluate(reading: Reading) -> Result:
     """
     name = reading.facts.name
     if (decisive := _decisive_provider_finding(reading) or _api_failure_finding(reading)) is not None:
+        service = reading.service_failure
+        if decisive.status is Status.UNKNOWN and service is not None and service.status is Status.UNHEALTHY:
+            findings = [alert_only(Cause.BACKEND_DOWN, service.sentence), decisive]
+            return conclude(findings, joined(findings), reading.facts)
         return decisive.result(reading.facts)
     if reading.level is Level.LIVENESS:
+        for finding in _service_findings(reading):
+            return degraded(Cause.BACKEND_DOWN, finding.sentence).result(reading.facts)
         return healthy(f"{name}'s cluster API is responding").result(reading.facts)
-    if findings := worst_first(_findings(reading)):
+    if findings := [*_lost_bid_findings(reading), *worst_first(_findings(reading))]:
         return conclude(findings, joined(findings[:MAX_LISTED]), reading.facts)
     provider = reading.facts.provider
     kind = "on-demand " if provider is not None and provider.pools and all(pool.is_on_demand for pool in provider.pools) else ""
@@ -95,7 +101,8 @@ def _decisive_provider_finding(reading: Reading) -> Finding | None:
         return _provisioning_finding(reading, provider)
     if facts.ready:
         return None
-    if phase is Phase.WITHOUT_SERVERS:
+    has_lost_all = bool(provider.pools) and len(_lost_pools(reading)) == len(provider.pools) and reading.api_failure is None
+    if phase is Phase.WITHOUT_SERVERS or has_lost_all:
         return _lost_auction_finding(facts.name, provider)
     return _provider_error_finding(reading, provider) if phase is Phase.FAILED else None
 
@@ -182,12 +189,14 @@ def _findings(reading: Reading) -> Iterator[Finding]:
 
 def _node_findings(reading: Reading, cluster: Cluster) -> Iterator[Finding]:
     facts = reading.facts
-    if not facts.pools:
+    if facts.pools and all(pool.status is Status.HEALTHY for pool in facts.pools):
+        return
+    if not facts.available_nodes and (blocked := _describe_blocked(cluster)):
+        yield unhealthy(Cause.PODS_NOT_SCHEDULED, f"{facts.name} has ready nodes but cannot start new pods: {blocked}")
+    elif not facts.pools:
         yield unhealthy(
             Cause.NO_READY_NODES, f"{facts.name} has no nodes{f' yet ({cluster.joining} still joining)' if cluster.joining else ''}"
         )
-    elif all(pool.status is Status.HEALTHY for pool in facts.pools):
-        return
     elif facts.ready:
         yield degraded(Cause.TOO_FEW_NODES, _describe_too_few_nodes(reading, cluster))
     else:
@@ -196,7 +205,8 @@ def _node_findings(reading: Reading, cluster: Cluster) -> Iterator[Finding]:
 
 def _describe_too_few_nodes(reading: Reading, cluster: Cluster) -> str:
     facts = reading.facts
-    if mismatch := _describe_pool_mismatch(reading, cluster):
+    has_lost_bid = bool(_lost_pools(reading))
+    if not has_lost_bid and (mismatch := _describe_pool_mismatch(reading, cluster)):
         return mismatch
     short_pools = [pool for pool in facts.pools if pool.status is not Status.HEALTHY]
     pool_counts = (
@@ -205,8 +215,10 @@ def _describe_too_few_nodes(reading: Reading, cluster: Cluster) -> str:
         else ""
     )
     summary = f"{facts.name} has {facts.ready} of {facts.wanted} nodes ready{pool_counts}"
-    if not_ready := _describe_not_ready(cluster):
-        return f"{summary}; {not_ready}"
+    if reason := _describe_not_ready(cluster) or _describe_blocked(cluster):
+        return f"{summary}; {reason}"
+    if has_lost_bid:
+        return summary
     bids = [pool for pool in _pools(reading) if pool.bid_status is not None and pool.won is not None]
     if reading.was_complete:
         return f"{summary}; a replacement usually takes 10 to {format_duration(reading.build_s)}" if bids else summary
@@ -233,8 +245,8 @@ def _describe_pool_mismatch(reading: Reading, cluster: Cluster) -> str:
 def _no_ready_nodes_finding(reading: Reading, cluster: Cluster) -> Finding:
     facts = reading.facts
     pools = _pools(reading)
-    if pools and facts.provider is not None and all(pool.is_lost for pool in pools):
-        return _lost_auction_finding(facts.name, facts.provider)
+    if _lost_pools(reading):
+        return unhealthy(Cause.NO_READY_NODES, f"{facts.name} has no ready node")
     if not_ready := _describe_not_ready(cluster):
         return unhealthy(Cause.NO_READY_NODES, f"{facts.name} has no ready node; {not_ready}")
     new_pool_ages_s = [age_s for pool in pools if (age_s := reading.age_s(pool.created_wall_s)) is not None and age_s <= reading.build_s]
@@ -261,6 +273,26 @@ def _pools(reading: Reading) -> tuple[ProviderPool, ...]:
     return () if reading.facts.provider is None else reading.facts.provider.pools
 
 
+def _lost_pools(reading: Reading) -> list[ProviderPool]:
+    """Return the pools that want servers and have lost their auction."""
+    return [pool for pool in _pools(reading) if pool.is_lost and pool.wanted != 0]
+
+
+def _lost_bid_findings(reading: Reading) -> Iterator[Finding]:
+    for pool in _lost_pools(reading):
+        bid = f" of ${pool.bid_usd_per_hour} an hour" if pool.bid_usd_per_hour else ""
+        yield degraded(Cause.BID_LOST, f"pool {pool.name} of {reading.facts.name} has lost its bid{bid}, and gets no server until it wins")
+
+
+def _describe_blocked(cluster: Cluster) -> str:
+    """Describe the nodes that are Ready but accept no pods, or return "" if there are none."""
+    blocked = [node for node in (*cluster.nodes, *cluster.starting) if node.is_ready and not node.accepts_pods]
+    if not blocked:
+        return ""
+    reason = "is cordoned" if blocked[0].is_cordoned else f"has the taint {blocked[0].blocking_taint}"
+    return f"{blocked[0].name} {reason}{f', and {len(blocked) - 1} more accept no pods' if len(blocked) > 1 else ''}"
+
+
 def _describe_not_ready(cluster: Cluster) -> str:
     """Describe the node that most recently stopped being ready, or return "" if all are ready."""
     not_ready = sorted((node for node in cluster.nodes if not node.is_ready), key=lambda node: node.since_wall_s or 0.0)
@@ -279,12 +311,9 @@ def _describe_not_ready(cluster: Cluster) -> str:
 
 def _pod_findings(facts: CloudspaceFacts, cluster: Cluster) -> Iterator[Finding]:
     """Yield findings for a cluster that looks ready but starts no pods, which is easy to overlook."""
-    ready = [node for node in cluster.nodes if node.is_ready]
     problem = f"{facts.name} has ready nodes but cannot start new pods"
     if cluster.unseen.count:
         yield unhealthy(Cause.PODS_NOT_SCHEDULED, f"{problem}: {_describe_wait(cluster.unseen)} without being scheduled")
-    if ready and all(node.is_cordoned for node in ready):
-        yield unhealthy(Cause.PODS_NOT_SCHEDULED, f"{problem}: all its ready nodes are cordoned")
 
 
 def _describe_wait(pods: Waiting) -> str:

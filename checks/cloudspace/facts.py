@@ -135,13 +135,19 @@ class Node:
     """When its readiness last changed."""
     created_wall_s: float | None = None
     is_cordoned: bool = False
-    """Whether it accepts no new pods."""
     leaves: bool = False
     """Whether a taint shows that its server is about to be reclaimed."""
     pressure: tuple[str, ...] = ()
     """Its active pressure conditions, such as MemoryPressure."""
     taints: tuple[str, ...] = ()
     """The keys of its taints."""
+    blocking_taint: str = ""
+    """A taint with which the system keeps pods off it. A user's own taints reserve a node for some pods, and do not count."""
+
+    @property
+    def accepts_pods(self) -> bool:
+        """Whether checks, gates and balancing count the node."""
+        return self.is_ready and not self.is_cordoned and not self.blocking_taint
 
     @property
     def was_ready(self) -> bool:
@@ -183,6 +189,8 @@ class Cluster:
     """Pods for which a scheduler finds no node."""
     region: str = ""
     """The region in the nodes' labels. Empty if they have none, or are not all in the same one."""
+    starting: tuple[Node, ...] = ()
+    """The joining nodes that are Ready, but still have a startup taint."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -192,7 +200,7 @@ class Pool:
     name: str
     wanted: int
     ready: int | None = None
-    """The number of ready nodes, or None if the cluster could not be queried."""
+    """The number of nodes that accept pods, or None if the cluster could not be queried."""
     min: int | None = None
     max: int | None = None
     server_class: str = ""
@@ -241,7 +249,7 @@ class CloudspaceFacts(Facts):
     @property
     def available_nodes(self) -> int | None:
         """The number of nodes that accept pods now, or None if the cluster could not be queried."""
-        return None if self.cluster is None else sum(node.is_ready and not node.is_cordoned for node in self.cluster.nodes)
+        return None if self.cluster is None else _count_ready(self.cluster.nodes)
 
     @property
     def ready(self) -> int:
@@ -280,4 +288,4 @@ def pools_of(provider: ProviderFacts | None, cluster: Cluster | None) -> tuple[P
 
 
 def _count_ready(nodes: Iterable[Node]) -> int:
-    return sum(node.is_ready for node in nodes)
+    return sum(node.accepts_pods for node in nodes)

@@ -21,7 +21,7 @@ from agent.toolkit.option_types import Duration, Size
 from agent.toolkit.text import pluralise, size_text
 from checks.base import CheckOptions, Level, Result, Status
 from checks.findings import Cause, Finding, conclude, degraded, extend, healthy, joined, unhealthy
-from checks.network import ProbeFailed, Progress, Reason, TargetCheck
+from checks.network import ProbeFailed, Progress, Reason, TargetCheck, unless_untestable
 from checks.postgres.client import Connection, Target, accepts_new_connections, bounded_sql, parse_target, query_value
 from checks.postgres.facts import USABLE_CONNECTIONS_SQL, PostgresFacts, ReceiverFacts
 from checks.postgres.maintenance import maintenance_findings
@@ -87,6 +87,7 @@ class PostgresCheck(TargetCheck[PostgresOptions]):
     options_model: ClassVar[type[CheckOptions]] = PostgresOptions
     levels: ClassVar[frozenset[Level]] = frozenset(Level)
     part: ClassVar[str] = "database"
+    option_levels: ClassVar = {Level.READINESS: ("role",), Level.DEEP: ("min_standbys", "max_lag", "slow_after")}
     measurements = with_value(MEASUREMENTS, QUERY_VALUE)
     asks: ClassVar[str] = "a PostgreSQL server or pooler: availability, role, replication lag, resource limits and your own query"
     example: ClassVar[str] = """\
@@ -125,7 +126,8 @@ pg-lag:
 
     async def _probe_connection(self, connection: Connection, target: Target, progress: Progress) -> Result:
         probe = {Level.LIVENESS: _probe_liveness, Level.READINESS: self._probe_readiness, Level.DEEP: self._probe_deep}[self.level]
-        result = await probe(connection, target, progress)
+        outcome = await unless_untestable(probe(connection, target, progress))
+        result = outcome.result() if isinstance(outcome, Finding) else outcome
         if self.options.query is None or result.status is Status.UNHEALTHY:
             return result
         finding, value = await run_query(connection, self.options.query, self.options, target.name, progress)
@@ -148,7 +150,9 @@ pg-lag:
         return healthy(f"{name} is {actual}") if is_expected else unhealthy(Cause.WRONG_ROLE, f"{name} is {actual} (expected role: {role})")
 
     async def _probe_deep(self, connection: Connection, target: Target, progress: Progress) -> Result:
-        facts = await self._read_deep_facts(connection, target.name, progress)
+        facts = await unless_untestable(self._read_deep_facts(connection, target.name, progress))
+        if isinstance(facts, Finding):
+            return extend(await self._probe_readiness(connection, target, progress), facts, None)
         role = self._role_finding(target.name, in_recovery=facts.in_recovery, read_only=facts.default_read_only)
         findings = tuple(self._findings(facts))
         if findings and role.status is Status.HEALTHY:

@@ -178,7 +178,7 @@ async def read_database_sizes(connection: Connection, name: str, progress: Progr
 
 
 async def _read_optional(connection: Connection, sql: str, name: str, progress: Progress, adapter: TypeAdapter[T]) -> T | None:
-    limit_s = (progress.timeout_s - progress.elapsed_s) * OPTIONAL_SHARE
+    limit_s = progress.remaining_s * OPTIONAL_SHARE
     try:
         return await query_json(connection, bounded_sql(sql, limit_s), progress.timeout_s, name, adapter)
     except ProbeFailed as error:

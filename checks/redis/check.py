@@ -16,7 +16,7 @@ from agent.toolkit.option_types import Duration, Size
 from agent.toolkit.text import pluralise, size_text
 from checks.base import CheckOptions, Level, Result, Status
 from checks.findings import Cause, Finding, conclude, degraded, extend, healthy, joined, unhealthy, worst_first
-from checks.network import ProbeFailed, Progress, Reason, parse_host, validated_by
+from checks.network import ProbeFailed, Progress, Reason, parse_host, unless_untestable, validated_by
 from checks.redis.access import AccessCheck, AccessOptions
 from checks.redis.client import DEFAULT_PORT, Refused, Session, Target, network_target, parse_url
 from checks.redis.cluster import cluster_findings
@@ -48,7 +48,7 @@ class RedisOptions(AccessOptions, Thresholds):
     max_lag: Size = 16 << 20
     """deep: report degraded if a replica's replication lag exceeds this size."""
     silent_after: Duration = 15.0
-    """deep: the longest allowed silence on a replication link. A primary sends a ping every 10 s, and a replica every second."""
+    """The longest allowed silence on a replication link. A primary sends a ping every 10 s, and a replica every second."""
     slow_after: Duration = 0.5
     """deep: report degraded if PING takes longer than this."""
     write_key: str | None = Field(default=None, min_length=1)
@@ -73,6 +73,10 @@ class RedisCheck(AccessCheck[RedisOptions]):
     options_model: ClassVar[type[CheckOptions]] = RedisOptions
     levels: ClassVar[frozenset[Level]] = frozenset(Level)
     part: ClassVar[str] = "redis"
+    option_levels: ClassVar = {
+        Level.READINESS: ("role", "min_replicas", "silent_after"),
+        Level.DEEP: ("max_lag", "slow_after", "write_key"),
+    }
     measurements = with_value(MEASUREMENTS, QUEUE_LENGTH)
     asks: ClassVar[str] = "a Redis or Valkey server: availability, role, replication, memory, persistence, cluster state and queue length"
     example: ClassVar[str] = """\
@@ -91,7 +95,7 @@ cache:
   role: any                          # readiness: master, replica or any
   min_replicas: 0                    # readiness: degraded if a primary has fewer replicas online
   max_lag: 16MiB                     # deep: degraded if a replica's replication lag is larger
-  silent_after: 15s                  # deep: degraded if a replication link is silent for longer
+  silent_after: 15s                  # readiness: a replica that is silent for longer is not online; deep: degraded
   slow_after: 500ms                  # deep: degraded if PING takes longer
   #write_key: quorate:check          # deep: a dedicated key for a test write on a primary; without it, nothing is written
   #queue: bull:mail:wait             # a list, set, sorted set, hash or stream whose length is read
@@ -114,7 +118,9 @@ cache:
 
     async def _probe_readiness(self, session: Session, progress: Progress) -> Result:
         """Probe at readiness or deep."""
-        facts = await _read_facts(session, progress)
+        facts = await unless_untestable(_read_facts(session, progress))
+        if isinstance(facts, Finding):
+            return facts.result()
         readiness = self._readiness_finding(facts)
         if readiness.status is Status.UNHEALTHY:
             return readiness.result(facts)
@@ -135,7 +141,8 @@ cache:
             return unhealthy(Cause.WRONG_ROLE, f"{name} is a {_role_text(facts.role)} (expected role: {role})")
         if facts.link is not None and not facts.link.is_up:
             return unhealthy(Cause.REPLICATION_BROKEN, f"{name} is a replica, but {_describe_link_down(facts.link)}")
-        online = sum(replica.is_online for replica in facts.replicas)
+        # A dead replica stays online until repl-timeout.
+        online = sum(replica.is_online and replica.silent_s <= self.options.silent_after for replica in facts.replicas)
         if facts.role is Role.MASTER and online < self.options.min_replicas:
             message = f"{name} is a primary with {pluralise(online, 'replica')} online (min_replicas: {self.options.min_replicas})"
             return degraded(Cause.TOO_FEW_STANDBYS, message)

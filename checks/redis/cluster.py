@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from checks.base import Status
 from checks.findings import Cause, Finding, degraded, unhealthy
 from checks.network import Progress
 from checks.redis.client import Refused, Session
@@ -10,13 +11,12 @@ SLOTS = 16384
 
 
 async def cluster_findings(session: Session, progress: Progress) -> list[Finding]:
-    """Return what is wrong with the cluster. A user that may not run CLUSTER INFO gets no findings."""
+    """Return what is wrong with the cluster."""
     progress.enter("reading CLUSTER INFO")
     try:
         reply = await session.execute("CLUSTER", "INFO")
     except Refused as error:
-        progress.log.add(f"the state of the cluster is unknown: {error.failure.sentence}")
-        return []
+        return [error.failure.finding._replace(status=Status.UNKNOWN)]
     values = {name: value for name, _, value in (line.partition(":") for line in reply.splitlines())}
     working = values.get("cluster_slots_ok", "")
     slots = f"{working} of {SLOTS} slots have a working primary" if working.isdecimal() else "its slots are unknown"

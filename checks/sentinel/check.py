@@ -13,7 +13,7 @@ from typing import Annotated, ClassVar
 from pydantic import AfterValidator, Field
 
 from checks.base import CheckOptions, Level, Measurement, Result, Status, Unit
-from checks.findings import Cause, Finding, conclude, degraded, healthy, joined, unhealthy
+from checks.findings import Cause, Finding, alert_only, conclude, degraded, healthy, joined, unhealthy
 from checks.network import ProbeFailed, Progress, Reason, parse_host
 from checks.redis.access import AccessCheck, AccessOptions
 from checks.sentinel.client import DEFAULT_PORT, read_facts, target_at
@@ -47,6 +47,7 @@ class SentinelCheck(AccessCheck[SentinelOptions]):
     options_model: ClassVar[type[CheckOptions]] = SentinelOptions
     levels: ClassVar[frozenset[Level]] = frozenset(Level)
     part: ClassVar[str] = "redis"
+    option_levels: ClassVar = {Level.READINESS: ("master",)}
     measurements = MEASUREMENTS
     asks: ClassVar[str] = "a Redis Sentinel: the state of its master, and whether a failover is possible"
     example: ClassVar[str] = """\
@@ -87,6 +88,9 @@ cache-sentinel:
         if facts.is_down:
             message = f"{name} reports that a quorum of Sentinels considers {master} at {facts.master} down"
             return unhealthy(Cause.PRIMARY_DOWN, message).result(facts)
+        if any(instance.is_down and instance.address == facts.master for instance in facts.instances):
+            message = f"{name} cannot reach {master} at {facts.master}, and no quorum of Sentinels has confirmed that it is down"
+            return alert_only(Cause.PRIMARY_DOWN, message).result(facts)
         if facts.is_tilted:
             message = f"{name} is in TILT mode after a clock jump and takes no part in failovers for 30 s"
             return degraded(Cause.QUORUM_AT_RISK, message).result(facts)

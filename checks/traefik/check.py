@@ -3,16 +3,21 @@
 liveness: GET /ping, which shows only that the process is alive; a draining instance is alive. readiness: Traefik is not draining, the API
 lists the required entry points, routers and services, each of these services has a server that is up, and backends answer `requests`. deep:
 the same for every service, no lost router, no errors or warnings, no certificate about to expire, and the configuration is loaded.
+
+After /ping, the API, each request, each certificate and the metrics are probed concurrently, so that none can prevent another.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import replace
+from functools import partial
 from http.client import responses
 from pathlib import Path
-from time import time
-from typing import Annotated, ClassVar
+from time import monotonic, time
+from typing import Annotated, ClassVar, TypeVar
 
 import aiohttp
 from pydantic import AfterValidator, Field, SecretStr, TypeAdapter, model_validator
@@ -22,24 +27,32 @@ from agent.toolkit.http_response import HttpResponse
 from agent.toolkit.masking import remember, secrets_in_headers
 from agent.toolkit.option_types import Duration
 from agent.toolkit.text import clean
-from checks.base import CheckOptions, Level, Result, Status
-from checks.default_level import DefaultLevelOptions, FallbackCheck
-from checks.findings import Cause, Finding, conclude, degraded, unhealthy, worst_first
+from checks.base import Check, CheckOptions, Level, Result, RunLog, Status
+from checks.default_level import DefaultLevelOptions
+from checks.findings import Cause, Finding, conclude, degraded, healthy, joined, unhealthy, unknown, worst_first
 from checks.http_client import BaseUrl, HttpClient, HttpSession, HttpUrl, server_time_of
-from checks.network import ProbeFailed, Progress, Reason, join_some, parse_host
+from checks.network import Failure, ProbeFailed, Progress, attempt, join_some, parse_host, run_probe
 from checks.secret_file import at_most_one, secret_of
 from checks.state_file import StatefulOptions
 from checks.tls_trust import TlsCheckOptions
 from checks.traefik.api import entry_findings, login_failure, parse, read_list, server_findings
-from checks.traefik.clients import RequestOptions, expiry_findings, fetch_certificates, parse_server_name, probe_request
-from checks.traefik.facts import MEASUREMENTS, EntryPoint, Overview, Router, Service, TraefikFacts, entries_named
-from checks.traefik.known_routers import KnownRouters
-from checks.traefik.metrics import read_metrics, reload_findings
+from checks.traefik.clients import RequestOptions, expiry_findings, fetch_certificate, parse_server_name, probe_request
+from checks.traefik.facts import MEASUREMENTS, Certificate, EntryPoint, Overview, Router, Service, State, TraefikFacts, entries_named
+from checks.traefik.issued_certificates import IssuedCertificates, names_to_test
+from checks.traefik.known_routers import KnownRouters, matches_any
+from checks.traefik.metrics import Metrics, read_metrics, reload_findings
 
 _OVERVIEW = TypeAdapter(Overview)
 _NAMES = TypeAdapter(tuple[EntryPoint, ...])
 _ROUTERS = TypeAdapter(tuple[Router, ...])
 _SERVICES = TypeAdapter(tuple[Service, ...])
+RETRY_AFTER_S = 60.0
+"""An optional API that has rejected the check is not queried for this long, because Traefik may log each attempt."""
+_REJECTIONS = frozenset({Cause.PERMISSION_DENIED, Cause.ENDPOINT_NOT_FOUND, Cause.SERVER_ERROR})
+_GRACE_S = 0.2
+"""Each part enforces the deadline itself. This is extra time for combining their results."""
+
+T = TypeVar("T")
 FactsAndFindings = tuple[TraefikFacts, list[Finding]]
 
 
@@ -103,6 +116,11 @@ class TraefikOptions(TlsCheckOptions, DefaultLevelOptions, StatefulOptions):
         return self
 
     @property
+    def needs_api(self) -> bool:
+        """Whether the entry asks for something that only the API can tell."""
+        return not self.has_default_level or bool(self.entry_points or self.routers or self.services or self.user)
+
+    @property
     def server_names(self) -> tuple[tuple[str, int], ...]:
         """The name and port of each certificate to check."""
         urls = [URL(request.url) for request in self.requests if self.verify]
@@ -110,7 +128,7 @@ class TraefikOptions(TlsCheckOptions, DefaultLevelOptions, StatefulOptions):
         return tuple(dict.fromkeys([*map(parse_server_name, self.certificates), *implied]))
 
 
-class TraefikCheck(FallbackCheck[TraefikOptions]):
+class TraefikCheck(Check[TraefikOptions]):
     """Probes one Traefik instance."""
 
     kind: ClassVar[str] = "traefik"
@@ -118,6 +136,19 @@ class TraefikCheck(FallbackCheck[TraefikOptions]):
     levels: ClassVar[frozenset[Level]] = frozenset(Level)
     part: ClassVar[str] = "traefik"
     default_level: ClassVar[Level] = Level.DEEP
+    option_levels: ClassVar = {
+        Level.READINESS: ("entry_points", "routers", "services", "requests"),
+        Level.DEEP: (
+            "optional_routers",
+            "forget_routers_after",
+            "certificates",
+            "degraded_before_expiry",
+            "unhealthy_before_expiry",
+            "metrics_url",
+            "config_files",
+            "reload_within",
+        ),
+    }
     measurements = MEASUREMENTS
     asks: ClassVar[str] = "a Traefik instance: routers, services, certificates and client requests"
     example: ClassVar[str] = """\
@@ -150,7 +181,8 @@ edge:
 """
 
     def __init__(self, level: Level, options: TraefikOptions) -> None:
-        super().__init__(level, options, f"Traefik at {options.url}")
+        super().__init__(level, options)
+        self._target_name = f"Traefik at {options.url}"
         tls = options.client_tls
         self._client = HttpClient(self._target_name, options.url, tls)
         entry_host = options.entry_host or URL(options.url).host
@@ -161,6 +193,9 @@ edge:
         self._metrics = HttpClient(options.metrics_url or "", options.metrics_url or "", tls)
         untracked = (*options.optional_routers, *options.routers)  # the latter are required anyway
         self._known_routers = KnownRouters(options.url, untracked, options.forget_routers_after, options.state_file)
+        self._issued = IssuedCertificates(entry_host or "")
+        self._rejection: Failure | None = None
+        self._retry_at_s = 0.0
 
     def _headers(self) -> dict[str, str]:
         password = secret_of("password_file", self.options.password, self.options.password_file)
@@ -170,41 +205,86 @@ edge:
             remember((self.options.url, self.options.user), secrets_in_headers(headers))
         return headers
 
-    async def _probe_liveness(self, progress: Progress) -> Result:
-        async with self._client.open(progress, self._headers()) as session:
-            ping = await session.get("/ping")
-        return self._liveness_result(ping, is_draining=_is_draining(ping, self.options.terminating_status))
+    async def probe(self, timeout_s: float, log: RunLog) -> Result:
+        progress = Progress(log)
+        return await run_probe(self._target_name, timeout_s + _GRACE_S, progress, self._probe(timeout_s, progress))
 
-    async def _probe_target(self, progress: Progress) -> Result:
-        headers = self._headers()
-        async with self._client.open(progress, headers) as session:
-            ping = await session.get("/ping")
-            is_draining = _is_draining(ping, self.options.terminating_status)
-            if is_draining or self.level is Level.LIVENESS:
-                return self._liveness_result(ping, is_draining=is_draining)
-            response = await session.get("/api/overview")
-            if response.status == 401 and not headers:
-                raise replace(login_failure(response, session.name).failure, cause=Cause.PERMISSION_DENIED).error
-            overview = parse(_OVERVIEW, response, session.name)
-            entry_points = await self._entry_points(session)
-            facts = TraefikFacts(overview, await self._routers(session), await self._services(session))
-        findings = list(self._findings(facts, entry_points))
-        findings += [finding async for finding in self._request_findings(progress)]
-        if self.level is Level.DEEP and (self.options.server_names or self.options.metrics_url):
-            now_wall_s = server_time_of(response, self._client.name)
-            facts, certificate_findings = await self._check_certificates(facts, now_wall_s, progress)
-            facts, metrics_findings = await self._check_metrics(facts, now_wall_s, headers, progress)
-            findings += certificate_findings + metrics_findings
-        if self.level is Level.DEEP:
-            findings += await self._known_routers.compare(facts.routers, time(), progress)
-        return _conclude(self._client.name, facts, tuple(dict.fromkeys(findings)))
+    async def _probe(self, timeout_s: float, progress: Progress) -> Result:
+        options = self.options
+
+        async def part(target: str, read: Callable[[Progress], Awaitable[T]]) -> T | Failure:
+            own = Progress(progress.log, started=progress.started, timeout_s=timeout_s)
+            return await attempt(target, timeout_s, own, read(own), spent_s=own.elapsed_s)
+
+        ping = await part(self._target_name, self._ping)
+        liveness = ping.finding if isinstance(ping, Failure) else self._liveness_finding(ping)
+        if options.has_default_level:
+            progress.trigger_status = liveness.trigger_status
+        is_down = liveness.status is Status.UNHEALTHY and (isinstance(ping, Failure) or options.has_default_level)
+        if self.level is Level.LIVENESS or is_down:
+            return liveness.result()
+        if liveness.cause is Cause.SHUTTING_DOWN:
+            return liveness._replace(status=Status.UNHEALTHY).result()
+        client = self._entry_client
+        names = options.server_names if self.level is Level.DEEP else ()
+        api, requests, certificates, metrics = await asyncio.gather(
+            part(self._target_name, partial(self._probe_api, liveness)),
+            asyncio.gather(*(part(request.url, partial(probe_request, request, client)) for request in options.requests)),
+            asyncio.gather(*(part(client.name, partial(fetch_certificate, name, port, client)) for name, port in names)),
+            part(self._metrics.name, self._read_metrics),
+        )
+        facts, findings = (TraefikFacts(), []) if isinstance(api, Failure) else api
+        findings += (found for found in requests if isinstance(found, Finding))
+        findings += (found.finding for found in (api, *requests, *certificates, metrics) if isinstance(found, Failure))
+        now_wall_s = _time_of(ping)
+        facts = replace(facts, certificates=tuple(found for found in certificates if isinstance(found, Certificate)))
+        findings += expiry_findings(facts.certificates, now_wall_s, options.degraded_before_expiry, options.unhealthy_before_expiry)
+        if isinstance(metrics, Metrics):
+            facts, metrics_findings = self._evaluate_metrics(facts, metrics, now_wall_s)
+            findings += metrics_findings
+        return _conclude(self._target_name, facts, tuple(dict.fromkeys(findings)))
 
     # ------------------------------------------------------------ reading
 
-    async def _entry_points(self, session: HttpSession) -> frozenset[str]:
-        if not self.options.entry_points:
-            return frozenset()
-        return frozenset(point.name for point in parse(_NAMES, await session.get("/api/entrypoints"), session.name))
+    async def _ping(self, progress: Progress) -> HttpResponse:
+        async with self._client.open(progress, self._headers()) as session:
+            return await session.get("/ping")
+
+    async def _probe_api(self, liveness: Finding, progress: Progress) -> FactsAndFindings:
+        """Read the API. It may be off only if the entry does not ask for it, and if no router is known that may have gone with it."""
+        if self._rejection is None or monotonic() >= self._retry_at_s:
+            self._rejection = None
+            try:
+                return await self._read_api(progress)
+            except ProbeFailed as error:
+                if self.options.needs_api or liveness.status is not Status.HEALTHY or error.failure.finding.cause not in _REJECTIONS:
+                    raise
+                if await self._known_routers.compare((), time(), progress):
+                    sentence = f"{error.failure.sentence}. It has worked before, so the other routers may be gone too"
+                    return TraefikFacts(), [error.failure.finding._replace(sentence=sentence)]
+                self._rejection = error.failure
+                self._retry_at_s = monotonic() + RETRY_AFTER_S
+        return TraefikFacts(), [healthy(f"{liveness.sentence}, but its API is not checked because {self._rejection.sentence}")]
+
+    async def _read_api(self, progress: Progress) -> FactsAndFindings:
+        options = self.options
+        headers = self._headers()
+        async with self._client.open(progress, headers) as session:
+            response = await session.get("/api/overview")
+            if response.status == 401 and not headers:
+                raise replace(login_failure(response, session.name).failure, cause=Cause.PERMISSION_DENIED).error
+            facts = TraefikFacts(parse(_OVERVIEW, response, session.name), await self._routers(session), await self._services(session))
+            resolved = [router for router in facts.routers if self.level is Level.DEEP and self._uses_resolver(router)]
+            entry_points = parse(_NAMES, await session.get("/api/entrypoints"), session.name) if options.entry_points or resolved else ()
+        findings = list(self._findings(facts, frozenset(point.name for point in entry_points)))
+        if self.level is Level.DEEP:
+            findings += await self._known_routers.compare(facts.routers, time(), progress)
+            findings += await self._issued.findings(names_to_test(resolved, entry_points), progress)
+        return facts, findings
+
+    def _uses_resolver(self, router: Router) -> bool:
+        is_optional = matches_any(router.name, self.options.optional_routers)
+        return router.tls is not None and bool(router.tls.resolver) and router.status is not State.DISABLED and not is_optional
 
     async def _routers(self, session: HttpSession) -> tuple[Router, ...]:
         if not self.options.routers and self.level is not Level.DEEP:
@@ -216,33 +296,16 @@ edge:
             return ()
         return (*await read_list(session, "/api/http/services", _SERVICES), *await read_list(session, "/api/tcp/services", _SERVICES))
 
-    async def _request_findings(self, progress: Progress) -> AsyncIterator[Finding]:
-        for request in self.options.requests:
-            finding = await probe_request(request, self._entry_client, progress)
-            if finding is not None:
-                yield finding
+    async def _read_metrics(self, progress: Progress) -> Metrics | None:
+        if self.options.metrics_url is None or self.level is not Level.DEEP:
+            return None
+        async with self._metrics.open(progress, self._headers()) as session:
+            return await read_metrics(session)
 
-    async def _check_certificates(self, facts: TraefikFacts, now_wall_s: float, progress: Progress) -> FactsAndFindings:
-        """Check the expiry of the certificates that clients are served."""
-        options = self.options
-        certificates, findings = await fetch_certificates(options.server_names, self._entry_client, progress)
-        findings += expiry_findings(certificates, now_wall_s, options.degraded_before_expiry, options.unhealthy_before_expiry)
-        return replace(facts, certificates=certificates), findings
+    # ------------------------------------------------------------ evaluation
 
-    async def _check_metrics(
-        self, facts: TraefikFacts, now_wall_s: float, headers: Mapping[str, str], progress: Progress
-    ) -> FactsAndFindings:
-        """Check Traefik's metrics for expiring certificates, and for configuration changes that were not loaded.
-
-        Certificates that are already in `facts`, because a handshake has checked them, are skipped.
-        """
-        if self.options.metrics_url is None:
-            return facts, []
-        try:
-            async with self._metrics.open(progress, headers) as session:
-                metrics = await read_metrics(session)
-        except ProbeFailed as error:
-            return facts, [error.failure.finding]
+    def _evaluate_metrics(self, facts: TraefikFacts, metrics: Metrics, now_wall_s: float) -> FactsAndFindings:
+        """Find expiring certificates that no handshake has checked, and configuration changes that were not loaded."""
         served_serials = {certificate.serial for certificate in facts.certificates}
         others = tuple(certificate for certificate in metrics.certificates if certificate.serial not in served_serials)
         # At most degraded, because such a certificate may be left over from a name that is no longer in use.
@@ -250,26 +313,19 @@ edge:
         findings += reload_findings(self.options.config_files, metrics.reloaded_wall_s, now_wall_s, self.options.reload_within)
         return replace(facts, certificates=(*facts.certificates, *others), reloaded_wall_s=metrics.reloaded_wall_s), findings
 
-    # ------------------------------------------------------------ evaluation
-
-    def _liveness_result(self, ping: HttpResponse, *, is_draining: bool) -> Result:
-        name = self._client.name
-        if is_draining:
-            report = degraded if self.level is Level.LIVENESS else unhealthy
-            return report(Cause.SHUTTING_DOWN, f"{name} is draining connections before it shuts down").result()
+    def _liveness_finding(self, ping: HttpResponse) -> Finding:
+        name = self._target_name
+        if _is_draining(ping, self.options.terminating_status):
+            return degraded(Cause.SHUTTING_DOWN, f"{name} is draining connections before it shuts down")
         if ping.status == 200 and ping.text.strip() == "OK":
-            return Result(Status.HEALTHY, f"{name} is responding")
+            return healthy(f"{name} is responding")
         if ping.status == 404:  # Traefik also returns 404 until it has read its first configuration
-            raise ProbeFailed(
-                Reason.LOCAL,
-                f"{name} does not serve /ping at this URL, or is still starting. Enable it (`ping: {{}}`) or use the URL of its "
-                "entry point",
-                Cause.ENDPOINT_NOT_FOUND,
-            )
+            remedy = "Enable it (`ping: {}`) or use the URL of its entry point"
+            return unknown(Cause.ENDPOINT_NOT_FOUND, f"{name} does not serve /ping at this URL, or is still starting. {remedy}")
         if ping.status in {401, 403}:
-            raise login_failure(ping, name)
+            return login_failure(ping, name).failure.finding
         body = clean(ping.text, 80)
-        return unhealthy(Cause.UNEXPECTED_STATUS, f"{name} returned HTTP {ping.status} for /ping{f': {body}' if body else ''}").result()
+        return unhealthy(Cause.UNEXPECTED_STATUS, f"{name} returned HTTP {ping.status} for /ping{f': {body}' if body else ''}")
 
     def _findings(self, facts: TraefikFacts, entry_points: frozenset[str]) -> Iterator[Finding]:
         options = self.options
@@ -292,9 +348,9 @@ edge:
         for service in facts.services:
             if service.name not in required:
                 yield from server_findings(service, must_serve=False)
-        if facts.overview.errors:
+        if facts.overview and facts.overview.errors:
             yield degraded(Cause.CONFIGURATION_ERROR, f"{facts.overview.errors} error(s) in its routers, services and middlewares")
-        if facts.overview.warnings:
+        if facts.overview and facts.overview.warnings:
             yield degraded(Cause.CONFIGURATION_ERROR, f"{facts.overview.warnings} warning(s) in its routers, services and middlewares")
 
 
@@ -307,8 +363,18 @@ def _is_draining(ping: HttpResponse, terminating_status: int) -> bool:
     return ping.status == terminating_status and ping.text.strip() in {"", responses.get(ping.status, "")}
 
 
+def _time_of(ping: HttpResponse | Failure) -> float:
+    """Return the time by Traefik's clock if it is known, and otherwise by this host's."""
+    if isinstance(ping, HttpResponse):
+        with contextlib.suppress(ProbeFailed):
+            return server_time_of(ping, "Traefik")
+    return time()
+
+
 def _conclude(name: str, facts: TraefikFacts, findings: Sequence[Finding]) -> Result:
     """Return a result with the worst status of the findings, and a message that lists them with the worst first."""
+    if facts.overview is None:  # the finding about the API names the target
+        return conclude(findings, joined(worst_first(findings)[:5]), None if facts == TraefikFacts() else facts)
     if findings:
         return conclude(findings, f"{name}: {join_some((finding.sentence for finding in worst_first(findings)), '; ')}", facts)
     unchecked = [service.name for service in facts.services if service.servers and not service.is_checked]

@@ -49,7 +49,7 @@ async def fetch_certificate(name: str, port: int, client: HttpClient, progress: 
             raise ProbeFailed(
                 Reason.FAILED, f"the certificate served for {name} is not valid for this name", Cause.CERTIFICATE_INVALID
             ) from None
-        if DEFAULT_CERTIFICATE_NAME in (await _handshake(address, name, port, Tls(verify=False).context()))[1]:
+        if await serves_default_certificate(address, name, port):
             raise ProbeFailed(
                 Reason.FAILED, f"there is no certificate for {name}, so Traefik serves its default certificate", Cause.CERTIFICATE_INVALID
             ) from None
@@ -65,18 +65,10 @@ async def fetch_certificate(name: str, port: int, client: HttpClient, progress: 
     return Certificate(name, int(str(fields["serialNumber"]), 16), ssl.cert_time_to_seconds(str(fields["notAfter"])))
 
 
-async def fetch_certificates(
-    names: Iterable[tuple[str, int]], client: HttpClient, progress: Progress
-) -> tuple[tuple[Certificate, ...], list[Finding]]:
-    """Return the valid certificates for these names and ports, and a finding for each of the others."""
-    certificates = []
-    findings = []
-    for name, port in names:
-        try:
-            certificates.append(await fetch_certificate(name, port, client, progress))
-        except ProbeFailed as error:
-            findings.append(error.failure.finding)
-    return tuple(certificates), findings
+async def serves_default_certificate(address: str, name: str, port: int) -> bool:
+    """Return whether Traefik has no certificate for `name`. Raises OSError."""
+    _, certificate = await _handshake(address, name, port, Tls(verify=False).context())
+    return DEFAULT_CERTIFICATE_NAME in certificate
 
 
 async def _handshake(address: str, name: str, port: int, context: ssl.SSLContext) -> tuple[dict[str, object], bytes]:

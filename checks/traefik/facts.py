@@ -71,6 +71,20 @@ class EntryPoint:
     """An entry of `/api/entrypoints`."""
 
     name: str
+    address: str = ""
+
+    @property
+    def port(self) -> int | None:
+        """Its TCP port."""
+        port = self.address.rpartition(":")[2].removesuffix("/tcp")
+        return int(port) if port.isdecimal() else None
+
+
+@parsed(frozen=True)
+class RouterTls:
+    """The TLS settings of a router."""
+
+    resolver: str = Field(default="", alias="certResolver")
 
 
 @parsed(frozen=True)
@@ -82,6 +96,7 @@ class Router:
     error: tuple[str, ...] = ()
     rule: str = ""
     entry_points: tuple[str, ...] = Field(default=(), alias="entryPoints")
+    tls: RouterTls | None = None
 
 
 @parsed(frozen=True)
@@ -129,9 +144,9 @@ class Certificate:
 
 @dataclass(frozen=True, slots=True)
 class TraefikFacts(Facts):
-    """The measurements of one run. Values that were not requested are empty."""
+    """The measurements of one run. Values that were not requested or could not be read are empty."""
 
-    overview: Overview
+    overview: Overview | None = None
     routers: tuple[Router, ...] = ()
     services: tuple[Service, ...] = ()
     certificates: tuple[Certificate, ...] = ()
@@ -155,10 +170,14 @@ def _expiries(facts: TraefikFacts) -> dict[str, float]:
 
 
 MEASUREMENTS: tuple[Measurement[TraefikFacts], ...] = (
-    Measurement("routers", Unit.NONE, "HTTP routers.", lambda f: f.overview.http.routers.total, is_key=True),
-    Measurement("services", Unit.NONE, "HTTP services.", lambda f: f.overview.http.services.total),
-    Measurement("errors", Unit.NONE, "Routers, services and middlewares with an error.", lambda f: f.overview.errors),
-    Measurement("warnings", Unit.NONE, "Routers, services and middlewares with a warning.", lambda f: f.overview.warnings),
+    Measurement("routers", Unit.NONE, "HTTP routers.", lambda f: f.overview.http.routers.total if f.overview else None, is_key=True),
+    Measurement("services", Unit.NONE, "HTTP services.", lambda f: f.overview.http.services.total if f.overview else None),
+    Measurement(
+        "errors", Unit.NONE, "Routers, services and middlewares with an error.", lambda f: f.overview.errors if f.overview else None
+    ),
+    Measurement(
+        "warnings", Unit.NONE, "Routers, services and middlewares with a warning.", lambda f: f.overview.warnings if f.overview else None
+    ),
     Measurement(
         "servers_down",
         Unit.NONE,

@@ -73,9 +73,11 @@ class KnownRouters:
         """Remember the current routers, and return findings for the previously known routers that have disappeared."""
         self._known = await self._stored.load_once(progress) | self._known
         known = updated_routers(self._known, routers, now_wall_s, self._forget_after_s)
-        self._known = {name: router for name, router in known.items() if not self._is_optional(name)}
+        self._known = {name: router for name, router in known.items() if not matches_any(name, self._optional)}
         await self._stored.save(self._known, progress)
         return list(_findings(self._known, routers))
 
-    def _is_optional(self, name: str) -> bool:
-        return any(fnmatchcase(name, pattern) or fnmatchcase(name, f"{pattern}@*") for pattern in self._optional)
+
+def matches_any(name: str, patterns: Sequence[str]) -> bool:
+    """Return whether a pattern matches the router's name, with or without its provider."""
+    return any(fnmatchcase(name, pattern) or fnmatchcase(name, f"{pattern}@*") for pattern in patterns)

@@ -114,13 +114,23 @@ class Reply:
     samples: tuple[Sample, ...] = ()
     omitted_samples: int = 0
     is_alert_only: bool = False
+    trigger_status: Status | None = None
     was_delayed: bool = field(default=False, kw_only=True)
     """The worker's event loop was held up during this run, so a failure may not be the target's fault."""
 
     @property
     def outcome(self) -> Outcome:
         facts = self.cloudspace or self.facts
-        result = Result(self.status, self.sentence, self.latency_s, facts, self.log, causes=self.causes, is_alert_only=self.is_alert_only)
+        result = Result(
+            self.status,
+            self.sentence,
+            self.latency_s,
+            facts,
+            self.log,
+            causes=self.causes,
+            is_alert_only=self.is_alert_only,
+            trigger_status=self.trigger_status,
+        )
         measured = Measured(_decode_descriptions(self.descriptions), self.samples, self.omitted_samples)
         return Outcome(without_secrets(result), self.bug, measured=measured)  # the worker knows only the secrets of its own checks
 
@@ -167,6 +177,7 @@ def reply_of(check_id: int, outcome: Outcome, part: str) -> Reply:
         outcome.measured.samples,
         outcome.measured.omitted,
         bool(result.is_alert_only),
+        None if result.trigger_status is None else Status(result.trigger_status),
     )
 
 

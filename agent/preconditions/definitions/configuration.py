@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from functools import partial
 
 from agent.configuration.address import host_and_port, is_local_only
+from agent.configuration.check_kinds import ignored_options
 from agent.configuration.check_labels import labels_of
 from agent.configuration.document import dotted_path
 from agent.configuration.engine_section import instance_of, postgres_of
@@ -185,6 +186,15 @@ def distinct_clusters(context: Context) -> Iterator[Observation]:
         location = getattr(primary, key, None)
         if location is not None and location == getattr(secondary, key, None) and has_same_context:
             yield failed(key, f"ha: {ha.primary} and {ha.secondary} check the same Kubernetes cluster ({key} is {location} for both)")
+
+
+@_risk(consequence="the check can be healthy without that test", remedy="Raise the level, or remove the option")
+def check_options(context: Context) -> Iterator[Observation]:
+    """No check has an option that its level ignores."""
+    for name, check in context.configuration.checks.items():
+        for key, level in ignored_options(check):
+            sentence = f"checks.{name}.{key} is ignored at level {check.level}"
+            yield failed(f"{name}/{key}", sentence, remedy=f"Set `level: {level}`, or remove the option")
 
 
 @_risk(consequence="the comparison is never true", remedy="Write text in single quotes, and other values in backquotes")

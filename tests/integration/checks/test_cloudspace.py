@@ -108,8 +108,42 @@ async def test_pod_of_another_scheduler_is_not_a_failure_of_the_cluster(kubernet
 async def test_cluster_with_all_nodes_cordoned_is_unhealthy(kubernetes: KubernetesServer) -> None:
     for number in range(3):
         kubernetes.add_node(f"node-{number}", "runners", unschedulable=True)
-    message = "alpha-east has ready nodes but cannot start new pods: all its ready nodes are cordoned"
+    message = "alpha-east has ready nodes but cannot start new pods: node-0 is cordoned, and 2 more accept no pods"
     assert status_and_message(await probe(make_check(kubernetes))) == (Status.UNHEALTHY, message)
+
+
+@pytest.mark.parametrize(
+    ("key", "effect", "counted"),
+    [
+        ("node.cluster.x-k8s.io/uninitialized", "NoSchedule", 0),
+        ("node.cilium.io/agent-not-ready", "NoExecute", 0),
+        ("node.kubernetes.io/disk-pressure", "NoSchedule", 0),
+        ("node.kubernetes.io/disk-pressure", "PreferNoSchedule", 3),
+        ("example.test/runners", "NoSchedule", 3),
+    ],
+)
+async def test_check_pool_and_balancing_count_the_same_nodes(kubernetes: KubernetesServer, key: str, effect: str, counted: int) -> None:
+    for number in range(3):
+        kubernetes.add_node(f"node-{number}", "runners", taints=[{"key": key, "effect": effect}])
+    result = await probe(make_check(kubernetes))
+    status = Status.HEALTHY if counted else Status.UNHEALTHY
+    assert (result.status, facts_of(result).parts, facts_of(result).available_nodes) == (status, {"runners": status}, counted)
+    assert (key in result.sentence) is (not counted)
+
+
+async def test_new_node_may_keep_its_startup_taint_for_a_while(kubernetes: KubernetesServer) -> None:
+    add_nodes(kubernetes, 1)
+    kubernetes.add_node("new", "runners", taints=[{"key": "node.cloudprovider.kubernetes.io/uninitialized", "effect": "NoSchedule"}])
+    assert (await probe(make_check(kubernetes, provider=None))).status is Status.HEALTHY
+    await eventually_async(lambda: _probe_if_status(make_check(kubernetes, provider=None, building_takes=1.0), Status.DEGRADED))
+
+
+async def test_failing_service_is_reported_at_liveness_and_without_credentials(kubernetes: KubernetesServer) -> None:
+    async with answering_http(503) as url:
+        alive = await probe(make_check(kubernetes, Level.LIVENESS, service_url=url))
+        rejected = await probe(make_check(kubernetes, service_url=url, token="expired"))
+    assert (alive.status, alive.causes) == (Status.DEGRADED, ("backend_down",))
+    assert (rejected.is_alert_only, rejected.causes) == (True, ("backend_down", "authentication_failed"))
 
 
 async def test_node_that_stopped_reporting_is_degraded(kubernetes: KubernetesServer) -> None:

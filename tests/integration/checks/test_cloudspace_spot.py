@@ -345,3 +345,17 @@ async def test_provider_is_not_queried_on_every_run(env: Environment) -> None:
         assert (await env.probe()).status is Status.HEALTHY
     assert env.spot.requested_paths.count("/oauth/token") == 1
     assert len([path for path in env.spot.requested_paths if path.endswith("/cloudspaces/alpha-east")]) == 1
+
+
+async def test_lost_bid_beside_another_pool_is_named_first(env: Environment) -> None:
+    await all_healthy(env)
+    assert (await env.probe()).status is Status.HEALTHY
+    env.spot.put_pool("cheap", bidStatus="Lost", wonCount=0)
+    beside_nodes = await env.probe()
+    for number in range(3):
+        env.kubernetes.remove_node(f"node-{number}")
+    without_nodes = await env.probe()
+    assert (beside_nodes.causes, without_nodes.causes) == (("bid_lost", "too_few_nodes"), ("no_ready_nodes", "bid_lost"))
+    for result in (beside_nodes, without_nodes):
+        assert result.sentence.startswith("pool cheap of alpha-east has lost its bid")
+        assert "replacement" not in result.sentence

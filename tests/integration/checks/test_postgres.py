@@ -206,6 +206,8 @@ async def test_unprivileged_role_suffices_except_at_the_deep_level(pair: tuple[P
     deep = await probe(pair[0], Level.DEEP, **login)
     assert deep.status is Status.UNKNOWN
     assert "pg_monitor" in deep.sentence
+    assert (await probe(pair[0], Level.DEEP, role="standby", **login)).causes == ("wrong_role", "permission_denied")
+    assert (await probe(pair[0], Level.DEEP, query="SELECT false", **login)).causes == ("unexpected_content", "permission_denied")
 
 
 @pytest.mark.extended

@@ -339,3 +339,17 @@ async def test_client_certificate_is_sent_when_the_server_requires_one(server_bi
     assert with_cert.status is Status.HEALTHY
     assert time.monotonic() - started_s < WAIT_LIMIT_S
     assert ("certificate required" in without_cert.sentence) or ("client certificate" in without_cert.sentence), without_cert
+
+
+@pytest.mark.extended
+async def test_frozen_replica_does_not_count_as_online(server_binary: Path) -> None:
+    async def has_causes(*causes: str) -> bool:
+        return (await probe(master, Level.READINESS, min_replicas=1, silent_after="2s")).causes == causes
+
+    with RedisServer(server_binary) as master, RedisServer(server_binary, settings=replica_of(master)) as replica:
+        master.start()
+        replica.start()
+        await eventually_async(has_causes)
+        replica.freeze()
+        await eventually_async(lambda: has_causes("too_few_standbys"))
+        assert (await probe(master, Level.READINESS)).facts.replicas[0].is_online

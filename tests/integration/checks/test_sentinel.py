@@ -9,6 +9,7 @@ import pytest
 from checks.base import Level, Result, RunLog, Status
 from checks.sentinel.check import SentinelCheck, SentinelOptions
 from checks.sentinel.facts import SentinelFacts
+from tests.plugins.left_out import require_part
 from tests.polling import eventually_async
 from tests.servers.sentinel import SentinelGroup, SentinelServer
 
@@ -17,8 +18,6 @@ PASSWORD = "hunter2"
 
 @pytest.fixture(scope="module")
 def group() -> Iterator[SentinelGroup]:
-    from tests.plugins.left_out import require_part  # noqa: PLC0415 (a plugin must not be imported before pytest loads it)
-
     with SentinelGroup(require_part("Redis"), servers=2, sentinels=1, password=PASSWORD) as sentinel_group:
         sentinel_group.start()
         yield sentinel_group
@@ -63,3 +62,16 @@ async def test_missing_replica_is_reported(group: SentinelGroup) -> None:
 
     await eventually_async(is_reported, 15)
     group.servers[1].start()
+
+
+@pytest.mark.extended
+async def test_dead_master_is_reported_without_a_quorum() -> None:
+    async def is_reported() -> bool:
+        result = await probe(group.sentinels[0], Level.READINESS)
+        return (result.causes, result.is_alert_only) == (("primary_down",), True)
+
+    with SentinelGroup(require_part("Redis"), servers=2, sentinels=3, password=PASSWORD) as group:
+        group.start()
+        for server in (*group.sentinels[1:], group.servers[0]):
+            server.kill()
+        await eventually_async(is_reported)

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import base64
 import json
+import socket
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from threading import Thread
@@ -20,7 +22,7 @@ from agent.monitoring.catalogue import catalogue_of
 from checks.base import Level, Result, RunLog, Status
 from checks.traefik.check import TraefikCheck, TraefikOptions
 from checks.traefik.facts import TraefikFacts
-from tests.integration.checks.test_measurements import run_check
+from tests.integration.checks.test_measurements import build_configured_check, run_check
 from tests.polling import eventually_async
 from tests.servers.misbehaving import answering
 from tests.servers.traefik import TraefikServer
@@ -321,7 +323,7 @@ async def test_configuration_file_that_traefik_rejects_is_reported(traefik_with_
     after_reload = await probe(traefik_with_metrics, Level.DEEP, **watch_options)
     assert text not in after_reload.sentence
     assert isinstance(after_reload.facts, TraefikFacts)
-    next_second = (after_reload.facts.reloaded_wall_s or 0) + 1  # Traefik reports whole seconds
+    next_second = time.time() + 1.1  # Traefik reports whole seconds, and a file's time lags by a tick of the kernel
     await eventually_async(lambda: time.time() >= next_second)
     traefik_with_metrics.change("http: {services: [}\n")
     await wait_for_status(traefik_with_metrics, Level.DEEP, Status.DEGRADED, text, **watch_options)
@@ -390,3 +392,50 @@ async def test_the_default_check_notices_lost_routers_and_services(traefik: Trae
         await wait_for_causes(Status.UNHEALTHY, "not_found")
         await wait_for_causes(Status.HEALTHY, **options)
         await wait_for_causes(Status.HEALTHY)
+
+
+async def test_api_that_vanishes_with_its_router_hides_nothing(traefik_binary: Path) -> None:
+    routers = {
+        "api": {"rule": "PathPrefix(`/api`)", "service": "api@internal", "entryPoints": ["traefik"]},
+        "shop": {"rule": "Path(`/ping`)", "service": "ping@internal", "entryPoints": ["web"]},
+    }
+
+    async def outcome(check: TraefikCheck) -> tuple:
+        result = await check.probe(TIMEOUT_S, RunLog())
+        assert result.trigger_status is Status.HEALTHY
+        return result.status, *result.causes
+
+    with TraefikServer(traefik_binary, json.dumps({"http": {"routers": routers}}), "--api=true", insecure_api=False) as server:
+        server.start()
+        configured = partial(build_configured_check, type="traefik", url=server.url)
+        requests = [{"url": f"http://127.0.0.1:{server.web_port}/ping"}]
+        await wait_for_status(server, Level.READINESS, Status.HEALTHY, "", requests=requests)
+        running = configured()
+        assert await outcome(running) == (Status.HEALTHY,)
+        server.change(json.dumps({"http": {"middlewares": {"unused": {"compress": {}}}}}))
+        await wait_for_status(server, Level.READINESS, Status.UNKNOWN, "")
+        await wait_for_status(server, Level.READINESS, Status.UNHEALTHY, "", requests=requests)
+        assert await outcome(running) == (Status.UNKNOWN, "endpoint_not_found")
+        assert await outcome(configured()) == (Status.HEALTHY,)
+        assert await outcome(configured(routers=["shop"])) == (Status.UNKNOWN, "endpoint_not_found")
+        assert await outcome(configured(requests=requests)) == (Status.UNHEALTHY, "not_found")
+        with socket.create_server(("127.0.0.1", 0)) as hung:
+            check = configured(routers=["shop"], requests=[{"url": f"http://127.0.0.1:{hung.getsockname()[1]}/"}, *requests])
+            assert await outcome(check) == (Status.UNHEALTHY, "not_found", "timeout", "endpoint_not_found")
+
+
+async def test_router_whose_resolver_provides_no_certificate_is_degraded(traefik: TraefikServer, tmp_path: Path) -> None:
+    names = [f"shop{number}.example.test" for number in range(7)]
+    issuer = CertificateIssuer(tmp_path)
+    issued = [issuer.issue(name, timedelta(days=90)) for name in names]
+    rule = " || ".join(f"Host(`{name}`)" for name in names)
+    http = {"routers": {"shop": {"rule": rule, "service": "ping@internal", "entryPoints": ["web"], "tls": {"certResolver": "failed"}}}}
+    check = build_configured_check(type="traefik", url=traefik.url)
+
+    async def has_causes(*causes: str) -> bool:
+        return (await check.probe(TIMEOUT_S, RunLog())).causes == causes
+
+    for certificates, causes in ((issued[:-1], ["certificate_invalid"]), (issued, [])):
+        traefik.change(f"http: {json.dumps(http)}\ntls: {{certificates: [{', '.join(certificates)}]}}")
+        await eventually_async(partial(has_causes, *causes))
+        assert [await has_causes(*causes) for _ in range(3)] == [True] * 3

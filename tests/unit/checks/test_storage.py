@@ -80,7 +80,7 @@ async def main():
     async def say(check=check):
         result = await check.probe(3.0, RunLog())
         low = [name for name, share in (result.facts.headroom if result.facts else {}).items() if share < 0.03]
-        print(result.status.value, *result.causes, *low, flush=True)
+        print(result.status.value, *result.causes, *low, *filter(None, [result.trigger_status]), flush=True)
     await say()
     with (place / "large").open("wb") as file:
         try:
@@ -97,9 +97,12 @@ async def main():
     try:
         await say()
         print((await check.probe(3.0, RunLog())).sentence, flush=True)
+        writing = StorageCheck(Level.DEEP, StorageOptions(path=place, writes=True).at_default_level())
+        await say(writing)
+        await say(writing)
     finally:
         run("fsfreeze", "-u", place)
-    while check._last_process.returncode is None: await asyncio.sleep(0.05)
+    while None in (check._last_writer.returncode, writing._last_writer.returncode): await asyncio.sleep(0.05)
     await say()
 
 asyncio.run(main())
@@ -119,10 +122,13 @@ def test_full_and_hung_file_systems_are_unhealthy(tmp_path: Path) -> None:
         left_out("no loop device: a hung file system", "run the tests where loop devices may be used")
     assert process.stdout.splitlines() == [
         "healthy",
-        *["unhealthy disk_full disk"] * 2,
-        *["unhealthy inodes_exhausted inodes"] * 2,
+        "unhealthy disk_full disk",
+        "unhealthy disk_full disk healthy",
+        "unhealthy inodes_exhausted inodes",
+        "unhealthy inodes_exhausted inodes healthy",
         "unhealthy timeout",
         f"{tmp_path}/mounted is hung: the previous probe is still blocked on it",
+        *["unhealthy timeout healthy"] * 2,
         "healthy",
     ], process.stderr
 
@@ -133,7 +139,7 @@ def test_full_and_hung_file_systems_are_unhealthy(tmp_path: Path) -> None:
 )
 def test_inodes_are_mentioned_only_when_they_run_low(free_inodes: int, expected: tuple[str, str | None]) -> None:
     facts = StorageFacts(1 << 20, 100.0, free_inodes, 1 << 20, free_inodes, 100)
-    finding = StorageCheck(Level.DEEP, StorageOptions(path=Path("/srv")))._evaluate({"mounted": True}, facts)
+    finding = StorageCheck(Level.DEEP, StorageOptions(path=Path("/srv")))._evaluate({"mounted": True}, facts, Level.DEEP)
     assert (expected[0] in finding.sentence, finding.cause) == (True, expected[1])
 
 

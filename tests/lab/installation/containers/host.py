@@ -77,27 +77,35 @@ def retry_until_output(docker: DockerHost, script: str) -> str:
 
 @contextmanager
 def docker_host() -> Iterator[DockerHost]:
-    with high_cpu_share(), Network() as network:
-        host = network.add("docker", 2)
-        directory = network.directory
-        host.namespaces.ip("addr flush dev eth0")  # the containers' network has these addresses
-        (directory / "cli-plugins").mkdir()
-        (directory / "cli-plugins" / "docker-compose").symlink_to(require_part("Compose"))
-        docker = DockerHost(host, directory)
-        docker.shell("mount -t tmpfs none /run")  # for the socket and the images, which would take a minute to delete from a disk
-        networks = ("--bip=198.51.100.1/24", "--default-address-pool=base=203.0.113.0/24,size=26")
-        options = ("--data-root=/run/data", *networks, f"--cgroup-parent={container_cgroup()}")
-        host.start_unit("docker", [str(require_part("Docker")), *options], directory / "docker.log")
-        try:
-            eventually(lambda: docker.try_shell("docker ps").returncode == 0, COMMAND_TIMEOUT_S, "Docker responds")
-            _make_images(docker, directory / "tree.tar")
-            yield docker
-        finally:
-            docker.try_shell("docker ps -aq | xargs -r docker rm -f")  # otherwise the containers' cgroups would remain
-            host.stop_unit("docker", signal.SIGTERM)
+    with high_cpu_share(), Network() as network, docker_engine(network, "docker", 2) as docker:
+        docker.host.namespaces.ip("addr flush dev eth0")  # the containers' network has these addresses
+        make_images(docker)
+        yield docker
 
 
-def _make_images(docker: DockerHost, archive: Path) -> None:
+@contextmanager
+def docker_engine(network: Network, name: str, number: int) -> Iterator[DockerHost]:
+    """Add a host with a Docker Engine that has no images."""
+    host = network.add(name, number)
+    directory = network.directory / f"{name}-cli"
+    (directory / "cli-plugins").mkdir(parents=True)
+    (directory / "cli-plugins" / "docker-compose").symlink_to(require_part("Compose"))
+    docker = DockerHost(host, directory)
+    docker.shell("mount -t tmpfs none /run")  # for the socket and the images, which would take a minute to delete from a disk
+    networks = ("--bip=198.51.100.1/24", "--default-address-pool=base=203.0.113.0/24,size=26")
+    options = ("--data-root=/run/data", *networks, f"--cgroup-parent={container_cgroup()}")
+    host.start_unit("docker", [str(require_part("Docker")), *options], directory / "docker.log")
+    try:
+        eventually(lambda: docker.try_shell("docker ps").returncode == 0, COMMAND_TIMEOUT_S, "Docker responds")
+        yield docker
+    finally:
+        docker.try_shell("docker swarm leave --force")
+        docker.try_shell("docker ps -aq | xargs -r docker rm -f")  # otherwise the containers' cgroups would remain
+        host.stop_unit("docker", signal.SIGTERM)
+
+
+def make_images(docker: DockerHost) -> None:
+    archive = docker.config_dir / "tree.tar"
     tree = require_part("Debian tree")
     docker.shell(shlex.join(("tar", *(f"--exclude={pattern}" for pattern in EXCLUDED_PATHS), "-C", str(tree), "-cf", str(archive), ".")))
     with tarfile.open(archive, "a", dereference=True) as tar:

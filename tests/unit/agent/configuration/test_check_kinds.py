@@ -2,7 +2,7 @@ import pytest
 
 import checks.loading
 from agent.configuration import check_kinds
-from agent.configuration.check_kinds import options_of, validate_options
+from agent.configuration.check_kinds import ignored_options, options_of, validate_options
 from agent.configuration.loader import parse
 from agent.configuration.model import CheckEntry
 from agent.toolkit.errors import ConfigurationError
@@ -42,27 +42,29 @@ checks:
 """
 
 
+def test_what_a_check_tests_does_not_depend_on_its_users() -> None:
+    users = """\
+gates: {deploy: {needs: [web, certificate]}}
+groups: {edge: {engine: service, members: {a: {}}, service: {runs: everywhere, health: [disk]}}}
+remediations: {fix: {matchers: [alertname=Down], node: a, confirm: {disk: 1}, steps: [{restart: {container: shop}}]}}
+"""
+    checks = parse(DEFAULTS + users, "quorate.yaml", {}).checks
+    assert checks == parse(DEFAULTS, "quorate.yaml", {}).checks
+    assert [entry.level for entry in checks.values()] == ["deep", "liveness", "liveness", "readiness"]
+
+
 @pytest.mark.parametrize(
-    ("use", "levels"),
+    ("entry", "ignored"),
     [
-        ("", "deep liveness liveness readiness"),
-        ("gates: {deploy: {needs: [{any: [[disk], certificate]}]}}", "liveness liveness liveness readiness"),
-        ("gates: {deploy: {needs: [web]}}", "liveness liveness liveness readiness"),
-        (
-            "groups: {edge: {engine: service, members: {a: {}}, service: {runs: everywhere, health: [disk]}}}",
-            "liveness liveness liveness readiness",
-        ),
-        (
-            "remediations: {fix: {matchers: [alertname=Down], node: a, confirm: {disk: 1}, steps: [{restart: {container: shop}}]}}",
-            "liveness liveness liveness readiness",
-        ),
+        ("type: postgres, dsn: host=db, role: primary, max_lag: 1MiB", {"role": "readiness", "max_lag": "deep"}),
+        ("type: postgres, dsn: host=db, role: any, min_standbys: 0, query: SELECT 1", {}),
+        ("type: traefik, url: 'http://edge', level: readiness, routers: [a], certificates: [a.test]", {"certificates": "deep"}),
+        ("type: storage, path: /, level: liveness, writes: true", {"writes": "readiness"}),
+        ("type: http, url: 'https://shop', degraded_before_expiry: 1h", {}),
     ],
-    ids=["unused", "gate", "required by a gate's check", "service health", "remediation"],
 )
-def test_a_check_without_a_level_is_deep_unless_it_can_cause_an_action(use: str, levels: str) -> None:
-    checks = parse(DEFAULTS + use, "quorate.yaml", {}).checks
-    assert [entry.level for entry in checks.values()] == levels.split()
-    assert checks["web"].options.has_default_level is ("needs: [web]" not in use)
+def test_options_that_the_level_ignores_are_found_in_a_file_that_loads(entry: str, ignored: dict[str, str]) -> None:
+    assert dict(ignored_options(parse(f"checks: {{it: {{{entry}}}}}", "quorate.yaml", {}).checks["it"])) == ignored
 
 
 def test_severity_is_validated_unless_the_type_has_its_own(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from agent.monitoring.rise_fall import RiseFall
-from checks.base import Result, Status
+from checks.base import Status
 
 LETTERS = {"h": Status.HEALTHY, "d": Status.DEGRADED, "u": Status.UNHEALTHY, "?": Status.UNKNOWN}
 
@@ -15,7 +15,7 @@ def verdicts(results: str, rise: int = 2, fall: int = 3) -> str:
     statuses = ""
     names = {status: letter for letter, status in LETTERS.items()}
     for letter in results:
-        state = state.step(Result(LETTERS[letter], ""))
+        state = state.step(LETTERS[letter])
         statuses += names[state.status]
     return statuses
 
@@ -72,7 +72,7 @@ def test_status_changes_only_after_enough_consecutive_results(results: str, rise
 
 def test_step_does_not_modify_the_state() -> None:
     before = RiseFall(1, 1)
-    before.step(Result(Status.HEALTHY, ""))
+    before.step(Status.HEALTHY)
     assert before == RiseFall(1, 1)
 
 
@@ -80,7 +80,7 @@ def test_pending_message_shows_progress_towards_a_status_change() -> None:
     state = RiseFall(2, 3)
     pending_messages = []
     for status in (Status.HEALTHY, Status.UNHEALTHY, Status.UNHEALTHY, Status.UNHEALTHY, Status.HEALTHY, Status.HEALTHY):
-        state = state.step(Result(status, ""))
+        state = state.step(status)
         pending_messages.append(state.pending)
     assert pending_messages == [
         "",

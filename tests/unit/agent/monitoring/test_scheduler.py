@@ -321,3 +321,18 @@ async def test_close_cancels_hanging_runs_and_is_idempotent() -> None:
     await scheduler.close()
     await clock.advance_until(lambda: not check.running)
     assert not scheduler.states()
+
+
+@pytest.mark.parametrize(("liveness", "trigger"), [(Status.HEALTHY, Status.UNHEALTHY), (Status.UNHEALTHY, Status.UNKNOWN)])
+async def test_only_the_liveness_of_a_required_check_without_level_prevents_a_failover(liveness: Status, trigger: Status) -> None:
+    disk = ScriptedCheck()
+    service = ScriptedCheck()
+    disk.result = Result(Status.UNHEALTHY, "full", trigger_status=liveness)
+    service.result = Result(Status.UNHEALTHY, "dead")
+    scheduler = Scheduler(ShiftedClock())
+    await scheduler.reload([scheduled("disk", disk), scheduled("service", service, requires=("disk",))])
+    for name in ("disk", "service"):
+        await run_now(scheduler, name)
+    states = [(state.status, state.action_status) for state in scheduler.states().values()]
+    assert states == [(Status.UNHEALTHY, liveness), (Status.UNKNOWN, trigger)]
+    await scheduler.close()

@@ -2,13 +2,13 @@ from __future__ import annotations
 
 import pytest
 
-from agent.toolkit.tls import Tls
-from checks.base import RunLog, Status
-from checks.http_client import HttpClient
-from checks.network import Progress
-from checks.traefik.clients import expiry_findings, fetch_certificates, parse_server_name
+from checks.base import Level, RunLog, Status
+from checks.traefik.check import TraefikCheck, TraefikOptions
+from checks.traefik.clients import expiry_findings, parse_server_name
 from checks.traefik.facts import Certificate
+from tests.polling import WAIT_LIMIT_S
 from tests.servers.misbehaving import GARBAGE, answering, refused
+from tests.servers.static_http import answering_http
 
 NOW_S = 1_000_000.0
 HOUR_S = 3600.0
@@ -40,13 +40,8 @@ def test_expiry_is_at_most_degraded_without_an_unhealthy_limit() -> None:
 
 
 async def test_failure_of_one_server_name_does_not_hide_another() -> None:
-    client = HttpClient("it", "https:", Tls(), connect_to="127.0.0.1")
     with refused() as refused_port:
-        async with answering(GARBAGE) as garbage_port:
-            certificates, findings = await fetch_certificates(
-                [("a.test", refused_port), ("b.test", garbage_port)], client, Progress(RunLog())
-            )
-    assert certificates == ()
-    assert [(finding.status, finding.is_alert_only) for finding in findings] == [(Status.UNHEALTHY, False), (Status.UNHEALTHY, True)]
-    assert "refuses connections" in findings[0][1]
-    assert "TLS handshake with b.test" in findings[1][1]
+        async with answering(GARBAGE) as garbage_port, answering_http(200, '{"http": {}}') as url:
+            options = TraefikOptions(url=url, certificates=(f"a.test:{refused_port}", f"b.test:{garbage_port}"))
+            result = await TraefikCheck(Level.DEEP, options).probe(WAIT_LIMIT_S, RunLog())
+    assert result.causes == ("invalid_response", "connection_refused", "tls_error")

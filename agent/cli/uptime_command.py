@@ -6,13 +6,14 @@ import math
 from collections.abc import Sequence
 from datetime import datetime
 from enum import StrEnum
+from fnmatch import fnmatchcase
 from typing import Annotated
 from urllib.parse import urlencode
 
 import typer
 
 from agent.cli.options import ClientOptions, LabelOption, client_command, echo, echo_json, echo_stderr, label_filter
-from agent.monitoring.availability.csv_export import outages_csv, subjects_csv
+from agent.monitoring.availability.csv_export import omissions, outages_csv, subjects_csv
 from agent.monitoring.availability.period import DEFAULT_PERIOD, parse_period
 from agent.monitoring.availability.report import MAX_OUTAGES, Availability, ObjectiveState, Outage, UptimeReport
 from agent.toolkit.clock import SystemClock
@@ -59,20 +60,21 @@ def uptime(
         *(("label", f"{name}={value}") for name, value in label_filter(labels).items()),
     ]
     report = options.quick_client()[0].read(UptimeReport, f"/api/v1/uptime?{urlencode(parameters)}")
-    for problem in report.problems:
+    for problem in omissions(report, lists_outages=lists_outages and output is UptimeOutput.CSV):
         echo_stderr(f"warning: {problem}")
     if not report.subjects and (patterns or labels):
         raise UsageError("no check or group matches. To list them all, run: quorate uptime")
+    unmatched = [pattern for pattern in patterns or () if not any(fnmatchcase(subject.name, pattern) for subject in report.subjects)]
+    for pattern in unmatched:
+        echo_stderr(f"warning: no check or group matches {pattern}")
     if output is UptimeOutput.JSON:
         echo_json(report)
     elif output is UptimeOutput.CSV:
         typer.echo((outages_csv if lists_outages else subjects_csv)(report), nl=False)
-        if lists_outages and report.omitted_outages:
-            echo_stderr(f"warning: {pluralise(report.omitted_outages, 'older outage')} omitted; select fewer checks or a shorter period")
     else:
         _print(report, lists_outages=lists_outages)
     if check:
-        raise typer.Exit(_exit_code(report))
+        raise typer.Exit(_exit_code(report) or (3 if unmatched else 0))
 
 
 def _absolute(period: str) -> str:

@@ -75,7 +75,7 @@ class Subsystems:
         self._remediations = Remediations(*shared_args, parts.groups, parts.sentinel_groups, self._silences)
         self._notifications = Notifications(*shared_args, parts.metrics, parts.directory)
         self._traffic = Traffic(TrafficContext(*shared_args, parts.directory))
-        agent = RunningAgent(parts, self._scheduler, configuration_path, environment)
+        agent = RunningAgent(parts, self._scheduler, configuration_path, environment, lambda: self._history.save_error)
         self._groups = None if build_groups is None else build_groups(agent)
         self._preconditions = PreconditionRunner(agent) if self._groups is None else self._groups.preconditions
         self._access = Access(parts.tokens, private=parts.configuration.api.private)

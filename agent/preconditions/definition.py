@@ -59,6 +59,8 @@ class RunningAgent:
     scheduler: Scheduler
     configuration_path: Path
     environment: Mapping[str, str]
+    history_error: Callable[[], str]
+    """Returns why the history of availability was not saved, if the last attempt failed."""
 
 
 @dataclass(slots=True)

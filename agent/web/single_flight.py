@@ -28,6 +28,7 @@ class CachedResponse:
     content_type: str = "application/json"
     status: int = 200
     is_gzipped: bool = False
+    headers: tuple[tuple[str, str], ...] = ()
 
     def response(self) -> web.Response:
         """Return the response with its whole body."""
@@ -45,7 +46,7 @@ class CachedResponse:
         return response
 
     def _headers(self) -> dict[str, str]:
-        return {"Content-Type": self.content_type, **({"Content-Encoding": "gzip"} if self.is_gzipped else {})}
+        return {"Content-Type": self.content_type, **({"Content-Encoding": "gzip"} if self.is_gzipped else {}), **dict(self.headers)}
 
 
 class SingleFlight:

@@ -17,8 +17,9 @@ from dataclasses import dataclass
 from enum import StrEnum
 from functools import partial
 from pathlib import Path
+from typing import Annotated
 
-from pydantic import BaseModel, ConfigDict, Field
+from pydantic import AfterValidator, BaseModel, ConfigDict, Field
 
 from agent.configuration.document import Problem, UnreadableDocument, dotted_path, read_document
 from agent.configuration.validation import Section, validate
@@ -41,10 +42,16 @@ class Role(StrEnum):
     """Allows sending alerts, and nothing else."""
 
 
+def _validate_name(name: str) -> str:
+    if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,62}", name):
+        raise ValueError("expected up to 63 unaccented letters, digits and the characters ._@-, beginning with a letter or digit")
+    return name
+
+
 class _Entry(BaseModel):
     model_config = ConfigDict(extra="forbid", frozen=True)
 
-    name: str = Field(pattern=r"^[A-Za-z0-9][A-Za-z0-9._@-]{0,62}$")
+    name: Annotated[str, AfterValidator(_validate_name)]
     roles: tuple[Role, ...] = Field(min_length=1)
     sha256: str | None = None
     token: str | None = None

@@ -11,15 +11,17 @@ from aiohttp import web
 
 from agent.configuration.check_labels import parse_label_filter
 from agent.coordination.health_report import UptimeQuery
-from agent.monitoring.availability.csv_export import outages_csv, subjects_csv
+from agent.monitoring.availability.csv_export import omissions, outages_csv, subjects_csv
 from agent.monitoring.availability.period import DEFAULT_PERIOD, parse_period
-from agent.monitoring.availability.report import MAX_BARS, MAX_OUTAGES, MAX_PATTERNS
+from agent.monitoring.availability.report import MAX_BARS, MAX_OUTAGES, MAX_PATTERNS, UptimeReport
+from agent.toolkit.text import clean
 from agent.web.api import cached_json
 from agent.web.single_flight import CachedResponse, SingleFlight
 from agent.web.source import StatusSource
 
 DEFAULT_OUTAGES = 100
 MAX_PATTERN_LENGTH = 100
+MAX_HEADER_LENGTH = 1000
 PARAMETERS = ("period", "name", "label", "outages", "bars", "format")
 CSV_FORMATS = {"csv": subjects_csv, "outages-csv": outages_csv}
 
@@ -37,9 +39,21 @@ async def read(source: StatusSource, single_flight: SingleFlight, request: web.R
         report = await source.uptime(query)
         if name == "json":
             return await asyncio.to_thread(cached_json, report)
-        return CachedResponse((await asyncio.to_thread(CSV_FORMATS[name], report)).encode(), "text/csv; charset=utf-8")
+        text = await asyncio.to_thread(CSV_FORMATS[name], report)
+        return CachedResponse(text.encode(), "text/csv; charset=utf-8", headers=_csv_headers(report, lists_outages=name == "outages-csv"))
 
     return await single_flight.respond(request, f"uptime {request.query_string}", build)
+
+
+def _csv_headers(report: UptimeReport, *, lists_outages: bool) -> tuple[tuple[str, str], ...]:
+    """Return the headers that mark an incomplete CSV: one for programs, and a file name for browsers."""
+    reasons = "; ".join(omissions(report, lists_outages=lists_outages))
+    if not reasons:
+        return ()
+    return (
+        ("Quorate-Incomplete", clean(reasons, MAX_HEADER_LENGTH).encode("ascii", "replace").decode()),
+        ("Content-Disposition", f'attachment; filename="{"outages" if lists_outages else "availability"}-incomplete.csv"'),
+    )
 
 
 def _query(request: web.Request, wall_ms: int, default_outages: int) -> UptimeQuery:

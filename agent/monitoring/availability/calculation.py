@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from itertools import compress
+from operator import mul
 
 from agent.coordination.health_report import UptimeQuery
 from agent.monitoring.availability.recorder import Subject
@@ -63,7 +64,7 @@ def node_part(
             continue
         timeline.join_outages()
         checks.append(availability_of(subject, node, definitions[subject], timeline, query))
-        down = list(compress(range(len(timeline.starts_ms)), timeline.unhealthy_ms))
+        down = list(compress(range(len(timeline.starts_ms)), map(mul, timeline.unhealthy_ms, timeline.outages)))
         outage_count += len(down)
         for index in down[::-1][:limit]:
             if len(newest) == limit and timeline.starts_ms[index] < newest[0][0].start_ms:
@@ -154,15 +155,18 @@ def _objective(ratio: float, observed_ms: int, unavailable_ms: int, unobserved_m
 
 
 def _bars(timeline: Timeline, query: UptimeQuery) -> str:
-    """Return a letter for each bar: that of the worst state in it. Maintenance outranks health only if it fills half of a bar."""
+    """Return a letter for each bar: that of the worst state in it.
+
+    Failed runs outside an outage count as degraded. Maintenance outranks health only if it fills half of a bar.
+    """
     count = min(query.bars, MAX_BARS)
     origin_ms = query.start_ms
     bar_ms = math.ceil((query.end_ms - origin_ms) / count)
     bar_starts_ms = [origin_ms + index * bar_ms for index in range(count + 1)]
     ranks = [0] * count
-    for start_ms, end_ms, healthy, degraded, unhealthy, unknown, maintenance in zip(*timeline[:7], strict=True):
+    for start_ms, end_ms, healthy, degraded, unhealthy, unknown, maintenance, outages in zip(*timeline[:8], strict=True):
         if unhealthy or degraded or unknown:
-            rank = _UNHEALTHY if unhealthy else _DEGRADED if degraded else _UNKNOWN
+            rank = _UNHEALTHY if unhealthy and outages else _DEGRADED if unhealthy or degraded else _UNKNOWN
         else:
             rank = _MAINTENANCE if 2 * maintenance >= bar_ms else _HEALTHY if healthy else _SHORT_MAINTENANCE
         index = (start_ms - origin_ms) // bar_ms

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 
 from agent.monitoring.availability.report import Availability, Outage, UptimeReport
-from agent.toolkit.text import without_controls
+from agent.toolkit.text import pluralise, without_controls
 
 _SUBJECT_COLUMNS = (
     *("kind", "name", "node", "labels", "start", "end", "availability_ratio", "available_s", "down_s", "unknown_s", "maintenance_s"),
@@ -29,6 +29,12 @@ def subjects_csv(report: UptimeReport) -> str:
 def outages_csv(report: UptimeReport) -> str:
     """Return a line for each outage. An ongoing one has no end."""
     return _csv(_OUTAGE_COLUMNS, map(_outage_row, report.outages))
+
+
+def omissions(report: UptimeReport, *, lists_outages: bool) -> list[str]:
+    """Return what the CSV lacks. This is not written into it, because a program would take any further line for a record."""
+    omitted = f"{pluralise(report.omitted_outages, 'older outage')} omitted; select fewer checks or a shorter period"
+    return [*report.problems, *([omitted] if lists_outages and report.omitted_outages else [])]
 
 
 def _subject_row(subject: Availability, report: UptimeReport) -> Sequence[object]:

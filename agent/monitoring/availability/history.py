@@ -65,6 +65,7 @@ class AvailabilityHistory:
         self._store: Store | None = None
         self._thread = Worker("availability")
         self._warning = RepeatedWarning("checks.history_not_saved", "", clock)
+        self.save_error = ""
         self._task: asyncio.Task[None] | None = None
 
     def reconfigure(self, configuration: Configuration, checks: Collection[str], groups: Collection[str]) -> None:
@@ -101,20 +102,19 @@ class AvailabilityHistory:
     def record_check(self, state: CheckState, *, is_idle: bool = False, is_uncalled: bool = False) -> None:
         """Record a run. An idle check is that of a service which is not meant to run on this node.
 
-        A new agent's first failures, of which it needs `fall` for a verdict, count as not observed. So does the time in which a heartbeat
-        check is healthy only because its first call is not due yet.
+        The time until the next run counts by this run's own result, and the check's status decides whether it is part of an outage. A
+        heartbeat check that is healthy only because its first call is not due yet is not observed.
         """
         subject = Subject("check", state.name)
         now_ms = self._now_ms()
-        awaits_verdict = is_idle or state.verdict.failures > 0
-        is_unobserved = (awaits_verdict and state.status is Status.UNKNOWN) or (is_uncalled and state.status is Status.HEALTHY)
+        is_unobserved = (is_idle and state.status is Status.UNKNOWN) or (is_uncalled and state.status is Status.HEALTHY)
         if state.last is None or subject not in self.definitions or is_unobserved:
             self._recorder.end(subject, now_ms)
             return
         interval_ms = round(1000 * (state.scheduled.every_s + state.scheduled.timeout_s))
-        observation = Observation(State[state.status.name], now_ms, interval_ms)
-        if state.status is Status.UNHEALTHY:
-            cause = _bounded(next(iter(state.causes), ""), MAX_CAUSE_BYTES)
+        observation = Observation(State[state.last.status.name], now_ms, interval_ms, is_outage=state.status is Status.UNHEALTHY)
+        if state.last.status is Status.UNHEALTHY:
+            cause = _bounded(next(iter(state.last.causes), ""), MAX_CAUSE_BYTES)
             observation = replace(observation, cause=cause, note=_bounded(state.last.sentence, MAX_NOTE_BYTES))
         self._recorder.observe(subject, observation)
         if state.last.status is not Status.UNKNOWN:
@@ -133,7 +133,9 @@ class AvailabilityHistory:
         observation = Observation(State.HEALTHY, now_ms, round(1000 * interval_s), note=writes.node or "")
         if not writes.accepts_writes:
             message = ": ".join(filter(None, (writes.node, writes.sentence)))
-            observation = replace(observation, state=State.UNHEALTHY, cause="no_writes", note=_bounded(message, MAX_NOTE_BYTES))
+            observation = replace(
+                observation, state=State.UNHEALTHY, cause="no_writes", note=_bounded(message, MAX_NOTE_BYTES), is_outage=True
+            )
         self._recorder.observe(subject, observation, _milliseconds(writes.since))
 
     def follow_silences(self) -> None:
@@ -149,7 +151,7 @@ class AvailabilityHistory:
                 for tick in range(1, SAVE_EVERY_TICKS + 1):
                     self.follow_silences()
                     await asyncio.sleep(TICK_S)
-                    if self._recorder.unsaved and tick % SAVE_CHANGES_EVERY_TICKS == 0:
+                    if (self._recorder.unsaved or self._recorder.has_changed) and tick % SAVE_CHANGES_EVERY_TICKS == 0:
                         break
                 saves.create_task(self.save(SAVE_TIMEOUT_S))
 
@@ -161,11 +163,14 @@ class AvailabilityHistory:
         open_spans = self._recorder.open_spans(self._now_ms())
         changes = Changes(tuple(unsaved), open_spans, self._latencies, frozenset(self._subjects), self.wall_ms())
         self._latencies = {}
+        self._recorder.has_changed = False
         try:
             await self._thread.run(lambda _: store.save(changes), timeout_s)
         except (StorageError, JobTimeout) as error:
-            self._warning.warn(HUNG if isinstance(error, JobTimeout) else str(error))
+            self.save_error = HUNG if isinstance(error, JobTimeout) else str(error)
+            self._warning.warn(self.save_error)
             return
+        self.save_error = ""
         self._warning.clear()
         for entry in changes.ended:
             if unsaved and unsaved[0] is entry:

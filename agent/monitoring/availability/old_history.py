@@ -13,7 +13,7 @@ from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from agent.monitoring.availability.report import HALF_HOUR_MS
-from agent.monitoring.availability.spans import Span
+from agent.monitoring.availability.spans import NOT_RECORDED, Span
 
 FILE_NAME = "check-history"
 MAX_FILE_BYTES = 32 << 20
@@ -52,6 +52,6 @@ def _of_check(name: str, record: bytes, interval_s: float, wall_ms: int) -> Iter
         end_ms = min(start_ms + HALF_HOUR_MS, wall_ms)
         if any(counts) and start_ms < end_ms:
             run_ms = min(interval_s * 1000, (end_ms - start_ms) / sum(counts))
-            outage = (1, "not_recorded", "imported from an earlier version") if unhealthy else (0, "", "")
+            outage = (1, NOT_RECORDED, "imported from an earlier version") if unhealthy else (0, "", "")
             span = Span._make((start_ms, end_ms, *(int(count * run_ms) for count in counts), 0, *outage))
             yield HalfHour(name, span, healthy + degraded + unhealthy, total_latency_s)

@@ -11,7 +11,7 @@ from collections.abc import Collection
 from dataclasses import dataclass, replace
 from typing import Literal, NamedTuple
 
-from agent.monitoring.availability.spans import Span, State, span_of
+from agent.monitoring.availability.spans import Span, State, extended, span_of
 
 GRACE_MS = 10_000
 """An observation may be this much later than twice its interval before the time since the last one counts as not observed."""
@@ -19,6 +19,8 @@ MIN_CLOCK_STEP_MS = 1000
 SILENCE_DELAY_MS = 5000
 """An agent that has just started may run a check this long before it has read the silences."""
 MAX_UNSAVED_SPANS = 10_000
+MERGE_MS = 300_000
+"""Failed runs that make no outage share one span for this long, so that a flapping check adds few."""
 
 
 class Subject(NamedTuple):
@@ -37,6 +39,8 @@ class Observation:
     interval_ms: int
     cause: str = ""
     note: str = ""
+    is_outage: bool = False
+    """Whether the subject counts as down, after `rise` and `fall`. That also applies to the preceding observations of the same state."""
 
 
 @dataclass(slots=True)
@@ -46,6 +50,10 @@ class _OpenSpan:
     first: Observation
     last: Observation
     follows_gap: bool
+
+    @property
+    def is_outage(self) -> bool:
+        return self.last.is_outage and self.state is not State.MAINTENANCE
 
     def end_ms(self, now_ms: int) -> int:
         is_overdue = now_ms > self.last.at_ms + 2 * self.last.interval_ms + GRACE_MS
@@ -58,27 +66,56 @@ class Recorder:
     def __init__(self, wall_offset_ms: int) -> None:
         self._wall_offset_ms = wall_offset_ms
         self._open: dict[Subject, _OpenSpan] = {}
+        self._held: dict[Subject, Span] = {}
+        """The failures just before the open span, which further failures may continue."""
+        self.has_changed = False
+        """Whether an outage has begun or ended since this was last reset."""
         self._in_maintenance: set[Subject] = set()
         self.unsaved: deque[tuple[Subject, Span]] = deque(maxlen=MAX_UNSAVED_SPANS)
 
     def observe(self, subject: Subject, observation: Observation, since_ms: int | None = None) -> None:
         """Record an observation. `since_ms` is when its state began, if that is known to be earlier."""
         current = self._current(subject, observation.at_ms)
-        state = self._effective_state(subject, observation.state, current)
+        state = self._effective_state(subject, observation, current)
+        self.has_changed |= current is not None and current.last.is_outage != observation.is_outage
         if current is not None and current.state is state and (state is not State.HEALTHY or current.first.note == observation.note):
             current.last = observation
+            if (held := self._held.get(subject)) is not None and not self._continues(held, current, observation.at_ms):
+                self._release(subject)
             return
         start_ms = observation.at_ms
         if current is not None and since_ms is not None and current.last.state is not observation.state:
             start_ms = min(start_ms, max(since_ms, current.start_ms))
-        self.end(subject, start_ms)
+        self._close(subject, start_ms)
         self._open[subject] = _OpenSpan(state, start_ms, observation, observation, follows_gap=current is None)
 
     def end(self, subject: Subject, now_ms: int) -> None:
         """Record that the subject is no longer observed."""
+        self._close(subject, now_ms)
+        self._release(subject)
+
+    def _close(self, subject: Subject, now_ms: int) -> None:
+        """End the open span. A check's failures are held back, and joined with what continues them."""
         current = self._open.pop(subject, None)
-        if current is not None and (span := self._span(current, now_ms)) is not None:
+        if current is None or (span := self._span(current, now_ms)) is None:
+            return
+        if (held := self._held.get(subject)) is not None and self._continues(held, current, now_ms):
+            self._held[subject] = extended(held, span)
+            return
+        self._release(subject)
+        if subject.kind == "check" and current.state is State.UNHEALTHY:
+            self._held[subject] = span
+        else:
             self.unsaved.append((subject, span))
+
+    def _continues(self, held: Span, current: _OpenSpan, now_ms: int) -> bool:
+        if held.outages or current.is_outage:
+            return bool(held.outages) and current.is_outage
+        return current.state is not State.MAINTENANCE and self.wall_ms(now_ms) - held.start_ms <= MERGE_MS
+
+    def _release(self, subject: Subject) -> None:
+        if (held := self._held.pop(subject, None)) is not None:
+            self.unsaved.append((subject, held))
 
     def keep_only(self, subjects: Collection[Subject], now_ms: int) -> None:
         for subject in self._open.keys() - subjects:
@@ -91,7 +128,7 @@ class Recorder:
         else:
             self._in_maintenance.discard(subject)
         current = self._current(subject, now_ms)
-        if current is not None and (state := self._effective_state(subject, current.last.state, current)) is not current.state:
+        if current is not None and (state := self._effective_state(subject, current.last, current)) is not current.state:
             is_late = is_on and current.follows_gap and now_ms - current.start_ms <= SILENCE_DELAY_MS
             start_ms = current.start_ms if is_late else now_ms
             self.end(subject, start_ms)
@@ -112,7 +149,15 @@ class Recorder:
 
     def open_spans(self, now_ms: int) -> list[tuple[Subject, Span]]:
         """Return the current spans as if they ended now."""
-        return [(subject, span) for subject, current in self._open.items() if (span := self._span(current, now_ms)) is not None]
+        spans = []
+        for subject, current in self._open.items():
+            held = self._held.get(subject)
+            span = self._span(current, now_ms)
+            if held is not None and span is not None and held.outages and current.is_outage:
+                spans.append((subject, extended(held, span)))
+            else:
+                spans += ((subject, part) for part in (held, span) if part is not None)
+        return spans
 
     def _current(self, subject: Subject, now_ms: int) -> _OpenSpan | None:
         """Return the subject's open span, after ending it if its observations have stopped."""
@@ -121,14 +166,16 @@ class Recorder:
             self.end(subject, now_ms)
         return self._open.get(subject)
 
-    def _effective_state(self, subject: Subject, observed: State, current: _OpenSpan | None) -> State:
+    def _effective_state(self, subject: Subject, observed: Observation, current: _OpenSpan | None) -> State:
         """Apply maintenance, except to an outage that was seen to begin before it. To silence a page does not end the outage."""
-        is_earlier_outage = current is not None and current.state is observed is State.UNHEALTHY and not current.follows_gap
-        return State.MAINTENANCE if subject in self._in_maintenance and not is_earlier_outage else observed
+        is_earlier_outage = current is not None and current.is_outage and observed.is_outage and not current.follows_gap
+        return State.MAINTENANCE if subject in self._in_maintenance and not is_earlier_outage else observed.state
 
     def _span(self, current: _OpenSpan, now_ms: int) -> Span | None:
         end_ms = current.end_ms(now_ms)
         if end_ms <= current.start_ms:
             return None
+        if current.state is State.UNHEALTHY and not current.is_outage:
+            return span_of(current.state, self.wall_ms(current.start_ms), self.wall_ms(end_ms))._replace(outages=0)
         texts = () if current.state is State.MAINTENANCE else (current.first.cause, current.first.note)
         return span_of(current.state, self.wall_ms(current.start_ms), self.wall_ms(end_ms), *texts)

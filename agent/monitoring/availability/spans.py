@@ -1,7 +1,7 @@
 """Spans, the unit in which availability is recorded. Pure.
 
-A span is a period of the wall clock with the time spent in each state. Most have a single state. A summary, which replaces many short spans
-of one day, has several. Time that no span accounts for was not observed.
+A span is a period of the wall clock with the time spent in each state. Most have a single state. Those of a flapping check have
+several, and so has a summary, which replaces many short spans of one day. Time that no span accounts for was not observed.
 """
 
 from __future__ import annotations
@@ -15,8 +15,10 @@ from typing import NamedTuple
 DAY_MS = 86_400_000
 RETENTION_DAYS = 93
 MAX_SUMMARIES = 2 * RETENTION_DAYS
-"""A day has at most one summary, and one span that crosses its end."""
+"""A day has one summary, unless outages divide it, and one span that crosses its end."""
 MAX_GAP_IN_OUTAGE_MS = 600_000
+NOT_RECORDED = "not_recorded"
+"""The cause in a half hour that was imported from release 0.3.0."""
 
 
 class State(IntEnum):
@@ -56,8 +58,9 @@ class Span(NamedTuple):
 
     @property
     def is_outage(self) -> bool:
-        """Whether it is one outage and nothing else."""
-        return self.outages == 1 and 0 < self.unhealthy_ms == sum(self.durations_ms)
+        """Whether it is one outage and nothing else. That may include single passing runs. A summary has no note."""
+        is_recorded = bool(self.note) and self.cause != NOT_RECORDED
+        return self.outages == 1 and self.unhealthy_ms > 0 and (is_recorded or self.unhealthy_ms == sum(self.durations_ms))
 
 
 def span_of(state: State, start_ms: int, end_ms: int, cause: str = "", note: str = "") -> Span:
@@ -74,29 +77,44 @@ def clip(span: Span, start_ms: int, end_ms: int) -> Span:
     return Span._make((start_ms, end_ms, *durations_ms, span.outages, span.cause, span.note))
 
 
+def extended(span: Span, later: Span) -> Span:
+    """Return the span, continued with the time of a later one."""
+    durations_ms = map(sum, zip(span.durations_ms, later.durations_ms, strict=True))
+    return Span._make((span.start_ms, later.end_ms, *durations_ms, span.outages, span.cause, span.note))
+
+
 def with_joined_outages(spans: Sequence[Span]) -> list[Span]:
     """Join the parts of each outage that a short gap in the observations has divided, such as a restart of the agent."""
     result = list(spans[:1])
     for span in spans[1:]:
         last = result[-1]
         if span.outages and last.outages and span.is_outage and last.is_outage and 0 <= span.start_ms - last.end_ms <= MAX_GAP_IN_OUTAGE_MS:
-            result[-1] = last._replace(end_ms=span.end_ms, unhealthy_ms=last.unhealthy_ms + span.unhealthy_ms)
+            result[-1] = extended(last, span)
         else:
             result.append(span)
     return result
 
 
 def compact(spans: Sequence[Span], max_exact: int) -> list[Span]:
-    """Return the newest `max_exact` of the ordered spans unchanged, after enough daily summaries of the others for RETENTION_DAYS."""
+    """Return the newest `max_exact` of the ordered spans unchanged, after enough daily summaries of the others for RETENTION_DAYS.
+
+    Half as many outages stay exact too, so that single failed runs do not displace them.
+    """
+    kept = set([span for span in spans if span.outages and span.is_outage][-(max_exact // 2) :])
     older = groupby(spans[:-max_exact], key=lambda span: (span.start_ms // DAY_MS, (span.end_ms - 1) // DAY_MS))
-    return [*[_summary(with_joined_outages(tuple(of_day))) for _, of_day in older][-MAX_SUMMARIES:], *spans[-max_exact:]]
+    result: list[Span] = []
+    for of_day in [tuple(of_day) for _, of_day in older][-MAX_SUMMARIES:]:
+        for is_kept, part in groupby(of_day, key=kept.__contains__):
+            adjacent = list(part)
+            result += adjacent if is_kept else [_summary(with_joined_outages(adjacent))]
+    return [*result, *spans[-max_exact:]]
 
 
 def _summary(spans: Sequence[Span]) -> Span:
     if len(spans) == 1:
         return spans[0]
     durations_ms = map(sum, zip(*(span.durations_ms for span in spans), strict=True))
-    cause = max(spans, key=lambda span: span.unhealthy_ms).cause
+    cause = max(spans, key=lambda span: (span.outages > 0, span.unhealthy_ms)).cause
     end_ms = max(span.end_ms for span in spans)
     return Span._make((spans[0].start_ms, end_ms, *durations_ms, sum(span.outages for span in spans), cause, ""))
 

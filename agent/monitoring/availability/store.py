@@ -19,7 +19,7 @@ from pydantic_core import from_json
 from agent.monitoring.availability import old_history
 from agent.monitoring.availability.recorder import Subject
 from agent.monitoring.availability.report import HALF_HOUR_MS, HALF_HOURS
-from agent.monitoring.availability.spans import MAX_SUMMARIES, Span, compact
+from agent.monitoring.availability.spans import DAY_MS, MAX_SUMMARIES, RETENTION_DAYS, Span, compact
 from agent.monitoring.availability.timeline import Timeline
 from agent.toolkit.files import StorageError, open_regular
 
@@ -34,7 +34,6 @@ MIN_EXACT_SPANS = 250
 MAX_EXACT_SPANS = 2000
 """The subjects share SHARED_SPANS equally, within these bounds. Their older spans are summarised."""
 MAX_LOOSE_SPANS = 16
-MIN_KEPT_REMOVED_SUBJECTS = 20
 LOCK_TIMEOUT_S = 0.5
 
 _TYPES = {name: "TEXT" if name in ("cause", "note") else "INTEGER" for name in Span._fields}
@@ -61,6 +60,9 @@ _SELECT = f"""SELECT
     FROM json_each(:subjects) AS wanted ORDER BY wanted.rowid"""  # noqa: S608 - constants
 _ADD_LATENCY = """INSERT INTO latencies VALUES (?, ?, ?, ?)
     ON CONFLICT (half_hour, subject) DO UPDATE SET runs = runs + excluded.runs, total_s = total_s + excluded.total_s"""
+_EXPIRED = """SELECT value FROM json_each(:subjects)
+    WHERE NOT EXISTS (SELECT 1 FROM spans WHERE subject = value AND end_ms > :oldest_ms)
+    AND NOT EXISTS (SELECT 1 FROM packed_spans WHERE subject = value AND end_ms > :oldest_ms)"""
 _FOREVER_MS = 1 << 62
 
 Latencies = Mapping[tuple[str, int], tuple[int, float]]
@@ -100,7 +102,7 @@ class Store:
             database.executemany(_ADD_LATENCY, (row for row in latencies if row[1] is not None))
             current = changes.wall_ms // HALF_HOUR_MS
             database.execute("DELETE FROM latencies WHERE half_hour <= ? OR half_hour > ?", (current - HALF_HOURS, current))
-            _forget_removed(database, [number for subject, number in ids.items() if subject not in changes.subjects], len(changes.subjects))
+            _forget_removed(database, [number for subject, number in ids.items() if subject not in changes.subjects], changes.wall_ms)
             max_exact = min(MAX_EXACT_SPANS, max(MIN_EXACT_SPANS, SHARED_SPANS // max(1, len(changes.subjects))))
             for subject in {subject for subject, _ in changes.ended}:
                 _pack(database, ids[subject], max_exact)
@@ -204,9 +206,10 @@ def _ids(database: sqlite3.Connection, new: Iterable[Subject]) -> dict[Subject, 
     return {Subject(kind, name): number for number, kind, name in database.execute("SELECT id, kind, name FROM subjects")}
 
 
-def _forget_removed(database: sqlite3.Connection, removed: Sequence[int], configured_count: int) -> None:
-    """Keep the history of only the newest removed subjects. A check that was removed by mistake continues its history."""
-    for number in sorted(removed)[: -max(MIN_KEPT_REMOVED_SUBJECTS, configured_count // 10)]:
+def _forget_removed(database: sqlite3.Connection, removed: Sequence[int], wall_ms: int) -> None:
+    """Delete the removed subjects whose last span is older than RETENTION_DAYS. Until then, one that returns continues its history."""
+    parameters = {"subjects": json.dumps(removed), "oldest_ms": wall_ms - RETENTION_DAYS * DAY_MS}
+    for (number,) in database.execute(_EXPIRED, parameters).fetchall():
         database.execute("DELETE FROM spans WHERE subject = ?", (number,))
         database.execute("DELETE FROM packed_spans WHERE subject = ?", (number,))
         database.execute("DELETE FROM latencies WHERE subject = ?", (number,))

@@ -16,6 +16,9 @@ SIDECAR = "quorate"
 API_PORT = 8480
 DOCKER_SOCKET = "/var/run/docker.sock"
 STATE_DIR = "/var/lib/quorate"
+STATE_VOLUME = "quorate-state"
+"""The sidecar's state. As a witness it has the group's volume instead, and keeps only its history of availability here."""
+HISTORY_DIR = "/var/lib/quorate-history"
 MOUNT_POINT = "/etc/quorate/stack"
 SECRETS_DIR = "/etc/quorate/secrets"
 """Where the sidecar has its copies of the secrets."""
@@ -67,6 +70,9 @@ def sidecar_service(layout: Layout, state_volume: str, networks: set[str], secre
     service["build"] = {"context": f"{layout.directory}/image", "args": arguments}
     service["ports"] = [f"127.0.0.1:${{QUORATE_PORT:-{port}}}:{API_PORT}"]
     service["networks"] = {name: {} for name in sorted({"default", *networks})}
+    service["environment"]["QUORATE_HISTORY_IN"] = STATE_DIR if state_volume == STATE_VOLUME else HISTORY_DIR
+    if state_volume != STATE_VOLUME:
+        service["volumes"].append(f"{STATE_VOLUME}:{HISTORY_DIR}")
     if secrets:
         service["secrets"] = sorted(secrets)
     if socket is not None:

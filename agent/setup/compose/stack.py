@@ -21,7 +21,17 @@ from agent.setup.compose.command import DockerError, run_compose, run_docker
 from agent.setup.compose.draft import StackDraft
 from agent.setup.compose.group import Adoption
 from agent.setup.compose.interpolation import escape
-from agent.setup.compose.override import API_PORT, DOCKER_SOCKET, SECRETS_DIR, SIDECAR, Definition, Layout, render_override, sidecar_service
+from agent.setup.compose.override import (
+    API_PORT,
+    DOCKER_SOCKET,
+    SECRETS_DIR,
+    SIDECAR,
+    STATE_VOLUME,
+    Definition,
+    Layout,
+    render_override,
+    sidecar_service,
+)
 from agent.setup.compose.project import Project, defining_file
 from agent.setup.draft import subsections
 from agent.setup.import_result import Keys
@@ -185,12 +195,12 @@ def _group_files(adoption: Adoption) -> Mapping[str, str]:
 def _override(project: Project, draft: StackDraft, output: Path, files: StackFiles, adoption: Adoption | None) -> str:
     uid = DEFAULT_UID if adoption is None else adoption.uid
     layout = Layout(_relative(project, output.parent), escape(output.name), files.context.tag(uid), uid)
-    state_volume = "quorate-state" if adoption is None else f"{adoption.group}-witness-state"
+    state_volume = STATE_VOLUME if adoption is None else f"{adoption.group}-witness-state"
     socket = _docker_socket(project) if files.uses_docker_socket else None
     sidecar = sidecar_service(layout, state_volume, draft.networks, draft.compose_secrets, files.port, socket)
     for source, path in draft.mounts.items():
         sidecar["volumes"].append(f"{_relative(project, Path(source)) if source.startswith('/') else source}:{path}:ro")
-    sections: dict[str, Definition] = {"services": {SIDECAR: sidecar}, "volumes": {state_volume: {}}}
+    sections: dict[str, Definition] = {"services": {SIDECAR: sidecar}, "volumes": {STATE_VOLUME: {}}}
     if adoption is not None:
         original = project.services.get(adoption.service)
         mount = None if original is None else data_mount(original, adoption.original_data_dir)

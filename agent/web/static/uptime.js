@@ -63,7 +63,7 @@ export function outageList({ outages, omitted_outages }, { withNames }) {
     withNames ? element("strong", [outage.name, outage.node].filter(Boolean).join(" on ")) : null,
     element("span", (outage.count > 1 ? `${outage.count} outages; the longest: ` : "") + (outage.message || outage.cause)),
   );
-  const more = omitted_outages ? [element("p", "Older outages are in the CSV file.", "small")] : [];
+  const more = omitted_outages ? [element("p", "The CSV file has the newest 10,000 outages.", "small")] : [];
   return [within("ol", "lines outages", ...outages.map(line)), ...more];
 }
 

@@ -54,6 +54,12 @@ class Stack:
         notices = [notice for line in lines for notice in json.loads(line)["notices"] if notice["event"] == "check.changed"]
         return {notice["subject"] for notice in notices if notice["level"] == level and notice["stage"] != "over"}
 
+    def recorded_s(self, until: dt.datetime) -> float:
+        """Return the length of the history of the check `redis`."""
+        period = f"{until - dt.timedelta(days=1):%FT%TZ}..{until:%FT%TZ}"
+        report = retry_until_output(self.docker, self.script(f"docker compose exec -T quorate quorate uptime redis -p {period} -o json"))
+        return json.loads(report)["subjects"][0]["available_s"]
+
     def write_certificate(self, days_left: int) -> None:
         expires_at = dt.datetime.now(dt.UTC) + dt.timedelta(days=days_left)
         certificate = trustme.CA().issue_cert("shop.example.test", not_before=expires_at - dt.timedelta(days=90), not_after=expires_at)
@@ -131,11 +137,17 @@ def test_database_is_adopted_fails_over_and_goes_back_with_every_row(stack: Stac
 
     assert_no_row_is_lost()
     backend = stack.shell("docker compose ps -q backend")
+    eventually(lambda: stack.recorded_s(dt.datetime.now(dt.UTC)) > 10)
+    until_now = dt.datetime.now(dt.UTC)
+    recorded_s = stack.recorded_s(until_now)
     option = "" if coordinator == "consul" else f" --coordinator {coordinator}"
     stack.shell(manual_script("Add failover", "compose.md").replace("--apply", f"--apply{option}"))
     assert stack.shell(f"docker compose ps -q quorate-{coordinator}1")
     assert_no_row_is_lost()
     assert stack.shell("docker compose ps -q backend") == backend
+    assert stack.recorded_s(until_now) == pytest.approx(recorded_s, abs=1)
+    until_now = dt.datetime.now(dt.UTC)
+    recorded_s = stack.recorded_s(until_now)
     stack.follow("Test the failover")
     assert_no_row_is_lost()
     advice = stack.shell(manual_script("Remove failover", "compose.md")).splitlines()[-1]
@@ -147,3 +159,4 @@ def test_database_is_adopted_fails_over_and_goes_back_with_every_row(stack: Stac
         "/var/lib/postgresql/data",
     ]
     eventually(lambda: stack.statuses().get("db") == "healthy", 180, "the sidecar monitors the single server")
+    assert stack.recorded_s(until_now) == pytest.approx(recorded_s, abs=1)

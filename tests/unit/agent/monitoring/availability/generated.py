@@ -53,7 +53,7 @@ def started_history(directory: Path, clock, names, silenced=tuple, **keys) -> Av
 
 def run_of(name: str, status: Status, every_s: float = 5.0, message: str = MESSAGE, latency_s: float = 0.25) -> CheckState:
     scheduled = ScheduledCheck(name, None, every_s, 0, 1, 1)
-    return CheckState(scheduled, RiseFall(1, 1, status), Result(status, message, latency_s), causes=("unexpected_status",))
+    return CheckState(scheduled, RiseFall(1, 1, status), Result(status, message, latency_s, causes=("unexpected_status",)))
 
 
 def windows_of(number: int) -> list[range]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import re
 import sqlite3
 import zlib
 from contextlib import closing
@@ -18,7 +19,7 @@ from agent.monitoring.availability.calculation import Definition, combine, node_
 from agent.monitoring.availability.history import MAX_CAUSE_BYTES, MAX_NOTE_BYTES
 from agent.monitoring.availability.recorder import Subject
 from agent.monitoring.availability.report import Day, UptimeReport
-from agent.monitoring.availability.spans import DAY_MS, State, span_of
+from agent.monitoring.availability.spans import DAY_MS, Span, State, compact, span_of
 from agent.monitoring.availability.store import FILE_NAME, Changes, Store
 from agent.monitoring.rise_fall import RiseFall
 from checks.base import Status
@@ -80,7 +81,7 @@ async def test_silence_does_not_end_an_outage_unless_the_agent_has_only_just_sta
     await history.close()
 
 
-@pytest.mark.parametrize(("stopped_s", "outages"), [(30, [(20, True)]), (3600, [(10, True), (10, False)])])
+@pytest.mark.parametrize(("stopped_s", "outages"), [(30, [(25, True)]), (3600, [(15, True), (10, False)])])
 async def test_outage_continues_across_a_short_restart(tmp_path: Path, stopped_s: int, outages: list) -> None:
     clock = SettableClock(NOW_S)
     history = started_history(tmp_path, clock, ["web"])
@@ -90,11 +91,11 @@ async def test_outage_continues_across_a_short_restart(tmp_path: Path, stopped_s
     clock.elapsed_s += stopped_s
     history = started_history(tmp_path, clock, ["web"])
     first_failure = run_of("web", Status.UNHEALTHY)
-    history.record_check(replace(first_failure, verdict=RiseFall(1, 2).step(first_failure.last)))
+    history.record_check(replace(first_failure, verdict=RiseFall(1, 2).step(Status.UNHEALTHY)))
     play(history, clock, "-uu")
     report = await report_of(history, NOW_S)
     assert [(outage.down_s, outage.is_ongoing) for outage in report.outages] == outages
-    assert [(web.outages, web.unknown_s, web.unobserved_s) for web in report.subjects] == [(len(outages), 0, stopped_s + 5)]
+    assert [(web.outages, web.unknown_s, web.unobserved_s) for web in report.subjects] == [(len(outages), 0, stopped_s)]
     await history.close()
 
 
@@ -119,17 +120,54 @@ async def test_history_of_the_last_release_is_imported_once(tmp_path: Path) -> N
         await history.close()
 
 
-async def test_removed_check_continues_its_history_until_twenty_more_are_removed(tmp_path: Path) -> None:
+async def test_history_of_removed_checks_is_deleted_only_by_age(tmp_path: Path) -> None:
     clock = SettableClock(NOW_S)
     down_s = []
-    for names in (["web"], ["other"], ["web"], [f"c{number}" for number in range(20)], ["other"], ["web"]):
-        history = started_history(tmp_path, clock, names)
-        if names == ["web"]:
-            play(history, clock, "u")
-            down_s.append((await durations_s(history))[1])
+    for absent_days in (92, 94, 0):
+        history = started_history(tmp_path, clock, ["web"])
+        play(history, clock, "u")
+        down_s.append((await durations_s(history))[1])
         await history.save(WAIT_LIMIT_S)
         await history.close()
+        clock.elapsed_s += absent_days * 86400
+        for names in ([f"c{number}" for number in range(30)], ["other"]):
+            history = started_history(tmp_path, clock, names)
+            await history.save(WAIT_LIMIT_S)
+            await history.close()
     assert down_s == [5, 10, 5]
+
+
+@pytest.mark.parametrize("seed", range(5))
+async def test_each_run_counts_and_only_verdicts_are_listed(tmp_path: Path, seed: int) -> None:
+    random = Random(seed)  # noqa: S311 - test data
+    letters = "".join(random.choice(("h", "u", "hh", "uu", "h" * 70, "huu" * 30)) for _ in range(100))
+    clock = SettableClock(NOW_S)
+    history = started_history(tmp_path, clock, ["web"])
+    verdict = RiseFall(rise=2, fall=3)
+    for letter in letters:
+        run = run_of("web", Status.HEALTHY if letter == "h" else Status.UNHEALTHY)
+        verdict = verdict.step(run.status)
+        history.record_check(replace(run, verdict=verdict))
+        clock.elapsed_s += 5
+        if random.random() < 0.003:
+            await history.save(WAIT_LIMIT_S)
+    await history.save(WAIT_LIMIT_S)
+    await history.close()
+    history = started_history(tmp_path, clock, ["web"])
+    assert await durations_s(history) == (5 * letters.count("h"), 5 * letters.count("u"), 0, 0)
+    expected = [(NOW_S + 5 * match.start(), 5 * match[0].count("u")) for match in re.finditer("uuu(h?u)*", letters)]
+    assert [(outage.start_wall_s, outage.down_s) for outage in (await report_of(history, NOW_S)).outages] == expected[::-1]
+    await history.close()
+
+
+def test_single_failures_do_not_displace_outages() -> None:
+    step_ms = DAY_MS // 288
+    spans = [Span(number * step_ms, (number + 1) * step_ms, step_ms - 5000, 0, 5000, 0, 0) for number in range(90 * 288)]
+    outages = spans[100::288] = [span_of(State.UNHEALTHY, span.start_ms, span.end_ms, "timeout", "no response") for span in spans[100::288]]
+    compacted = compact(compact(spans, 250), 250)
+    assert [span for span in compacted if span.outages] == outages
+    assert sum(span.unhealthy_ms for span in compacted) == sum(span.unhealthy_ms for span in spans)
+    assert len(compacted) <= 250 + 3 * 90
 
 
 async def test_any_damage_leaves_a_working_history(tmp_path: Path) -> None:

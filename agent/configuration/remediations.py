@@ -66,7 +66,7 @@ class Alerts(TlsOptions):
     headers_file: AbsolutePath | None = None
     """File of `Name: value` lines with secret headers for the Alertmanagers, such as Authorization."""
     valid_for: Duration = 600.0
-    """A remediation that cannot start within this time after its alert is dropped."""
+    """A run that cannot start within this time after its alert, or after a silence, pause or cooldown, is dropped."""
     mode: Mode = Mode.DRY_RUN
     """Default mode of remediations. dry_run only reports, ask waits for an operator's approval, act runs the steps."""
     at_once: Annotated[int, Field(ge=1, le=100)] = 1

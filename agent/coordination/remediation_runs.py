@@ -6,7 +6,7 @@ This is the state that must outlive the affected node; decisions are made elsewh
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import ClassVar
 
 from agent.coordination.coordinator import Snapshot
@@ -43,6 +43,19 @@ class StoredPastRun:
 
 
 @dataclass(frozen=True, slots=True)
+class StoredFix:
+    """The fields of a run that helped."""
+
+    may_grow: ClassVar[bool] = True
+    identity: str
+    alert: str
+    arrived_wall_s: float
+    next_step: int
+    approved_by: str
+    sentence: str
+
+
+@dataclass(frozen=True, slots=True)
 class StoredRun:
     """The newest run of one remediation on one node."""
 
@@ -61,6 +74,10 @@ class StoredRun:
     """The outcome, or None while the run is open."""
     sentence: str = ""
     past: tuple[StoredPastRun, ...] = ()
+    waiting_for: str = ""
+    """Why the next step has not started."""
+    replaces: StoredFix | None = None
+    """The run before this one, if it helped. It returns if this one stems from a late webhook."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,4 +122,6 @@ def run_to_open(runs: Mapping[tuple[str, str], IndexedRun], run_id: tuple[str, s
         return new_run, 0
     if previous.run.end is None:
         return None
-    return StoredRun(new_run.identity, new_run.alert, new_run.arrived_wall_s, past=previous.run.past), previous.index
+    run = previous.run
+    fix = StoredFix(run.identity, run.alert, run.arrived_wall_s, run.next_step, run.approved_by, run.sentence)
+    return replace(new_run, past=run.past, replaces=fix if run.end is Verdict.HELPED else None), previous.index

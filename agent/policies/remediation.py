@@ -6,7 +6,8 @@ order and the first matching row decides. The step starts only if no row matches
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+import math
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 
@@ -17,6 +18,8 @@ from agent.toolkit.text import single_line
 TARGET_NODE = 0
 """As a value in `confirm`: the target node itself must find the check unhealthy."""
 MAX_DOUBLINGS = 6
+RESEND_S = 180.0
+"""A restarted Alertmanager has no alerts until Prometheus sends them again, which by default takes up to two minutes."""
 
 
 class Mode(StrEnum):
@@ -86,6 +89,10 @@ class Run:
     step_ended_at: Instant | None = None
     """When the last step ended, or None if no step has been taken yet."""
     is_approved: bool = False
+    delayed_at: Instant | None = None
+    """When `delay_reason` last applied. The time limits count from then."""
+    alert_missing_since: Instant | None = None
+    """Since when the Alertmanagers have responded without the alert."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,6 +111,8 @@ class Evidence:
     """For each check, the nodes that find it healthy or degraded. A node without a result is neither here nor in `unhealthy`."""
     healthy: frozenset[str] = frozenset()
     """The checks that are healthy on the nodes that run them."""
+    alert_only: frozenset[str] = frozenset()
+    """The checks that fail in a way that confirms nothing."""
     alerting_nodes: int = 1
     """The number of nodes that firing alerts name, across all remediations."""
     running_steps: int = 0
@@ -127,7 +136,7 @@ class Verdict(StrEnum):
     WAIT = "wait"
     HELPED = "helped"
     OVER = "over"
-    """The alert has resolved, was silenced, or was never confirmed."""
+    """The alert has resolved, or was never confirmed."""
     GIVE_UP = "give_up"
     """An operator must intervene."""
 
@@ -152,9 +161,17 @@ class RemediationInput:
         return self.run.node in nodes if required_nodes == TARGET_NODE else len(nodes) >= required_nodes
 
     @property
-    def recovered_checks(self) -> tuple[str, ...]:
-        """Return the confirming checks that are seen to pass again. A mere absence of unhealthy results is not enough."""
-        return tuple(check for check, required_nodes in self.spec.confirm.items() if self._has_recovered(check, required_nodes))
+    def has_recovered(self) -> bool:
+        """Return whether all confirming checks are seen to pass again. A mere absence of unhealthy results is not enough."""
+        confirm = self.spec.confirm
+        return bool(confirm) and all(self._has_recovered(check, required_nodes) for check, required_nodes in confirm.items())
+
+    @property
+    def has_resolved(self) -> bool:
+        """Return whether the alert is gone, and that is not merely because Alertmanager has restarted."""
+        since = self.run.alert_missing_since
+        is_overdue = since is not None and observer_elapsed_s(since, self.now) >= RESEND_S
+        return self.evidence.is_active is False and (is_overdue or self.has_recovered)
 
     def _has_recovered(self, check: str, required_nodes: int) -> bool:
         passing_nodes = self.evidence.passing.get(check, frozenset())
@@ -211,25 +228,71 @@ def _is_first_step(case: RemediationInput) -> bool:
 
 
 def _has_expired(case: RemediationInput) -> bool:
-    return observer_elapsed_s(case.run.arrived_at, case.now) >= case.limits.valid_s
+    run = case.run
+    waited_s = observer_elapsed_s(run.arrived_at, case.now) if _is_first_step(case) else _since_step_s(case) - case.spec.settle_s
+    if run.delayed_at is not None:
+        waited_s = min(waited_s, observer_elapsed_s(run.delayed_at, case.now))
+    return waited_s >= case.limits.valid_s
+
+
+def _is_settling(case: RemediationInput) -> bool:
+    return not _is_first_step(case) and _since_step_s(case) < case.spec.settle_s
 
 
 def _since_step_s(case: RemediationInput) -> float:
     return 0.0 if case.run.step_ended_at is None else observer_elapsed_s(case.run.step_ended_at, case.now)
 
 
+def _silence(case: RemediationInput) -> str:
+    if case.silenced_checks:
+        return f"waiting for the silence of the check {case.silenced_checks[0]} to end"
+    return "waiting while the alert is silenced or inhibited" if case.evidence.is_suppressed else ""
+
+
+def delay_reason(case: RemediationInput) -> str:
+    """Return what holds back a run on purpose while its alert fires, or "". The run does not expire meanwhile."""
+    if not case.evidence.is_active:
+        return ""
+    if silence := _silence(case):
+        return silence
+    if case.evidence.paused_by:
+        return f"remediations are paused by {case.evidence.paused_by}"
+    if _is_first_step(case) and case.cooldown_remaining_s > 0:
+        return f"the cooldown after the last run ends within {math.ceil(case.cooldown_remaining_s / 60)} min"
+    return ""
+
+
+def _obstacles(case: RemediationInput) -> Iterator[str]:
+    """Yield what else keeps the next step from starting. The run expires if that lasts too long."""
+    evidence = case.evidence
+    if not evidence.is_active:
+        yield f"no Alertmanager confirms that the alert is firing: {single_line(evidence.unknown_reason)}".removesuffix(": ")
+    for check in case.unconfirmed:
+        if check in evidence.alert_only:
+            yield f"the failure of {check} confirms nothing, because it is alert-only or the check has no level"
+        yield f"too few nodes confirm that {check} is unhealthy"
+    for check in case.unmet_preconditions:
+        yield f"{check} is not healthy, and is needed to serve clients during the step"
+    if evidence.busy_reason:
+        yield evidence.busy_reason
+    if evidence.running_steps >= case.limits.max_concurrent:
+        yield "another run is in progress"
+
+
+def _obstacle(case: RemediationInput) -> str:
+    return next(_obstacles(case), "")
+
+
 ROWS: tuple[Row, ...] = (
-    Row(Verdict.OVER, lambda c: bool(c.silenced_checks), lambda c: f"the check {c.silenced_checks[0]} is silenced"),
-    Row(Verdict.HELPED, lambda c: not _is_first_step(c) and c.evidence.is_active is False, lambda _: "the alert has resolved"),
-    Row(Verdict.OVER, lambda c: c.evidence.is_active is False, lambda _: "the alert has resolved"),
-    Row(Verdict.OVER, lambda c: c.evidence.is_suppressed, lambda _: "the alert is silenced or inhibited"),
+    Row(Verdict.OVER, lambda c: _is_first_step(c) and c.has_resolved, lambda _: "the alert has resolved"),
+    Row(Verdict.HELPED, lambda c: c.has_resolved and (c.has_recovered or not c.spec.confirm), lambda _: "the alert has resolved"),
+    Row(Verdict.WAIT, _is_settling, lambda _: "waiting for the last step to take effect"),
+    Row(Verdict.HELPED, lambda c: not _is_first_step(c) and c.has_recovered, lambda c: f"{next(iter(c.spec.confirm))} is healthy again"),
+    Row(Verdict.WAIT, lambda c: bool(c.evidence.is_active and _silence(c)), _silence),
     Row(
         Verdict.WAIT,
-        lambda c: not _is_first_step(c) and _since_step_s(c) < c.spec.settle_s,
-        lambda _: "waiting for the last step to take effect",
-    ),
-    Row(
-        Verdict.HELPED, lambda c: not _is_first_step(c) and bool(c.recovered_checks), lambda c: f"{c.recovered_checks[0]} is healthy again"
+        lambda c: c.evidence.is_active is False and not c.has_resolved,
+        lambda _: "the alert is gone; waiting to see whether Alertmanager has only restarted",
     ),
     Row(Verdict.GIVE_UP, lambda c: c.run.next_step not in range(c.spec.steps), lambda _: "no step fixed the problem"),
     Row(
@@ -238,45 +301,26 @@ ROWS: tuple[Row, ...] = (
         lambda c: f"alerts are firing for {c.evidence.alerting_nodes} nodes, so the fault is not that of a single host",
     ),
     Row(
-        Verdict.OVER,
-        lambda c: _is_first_step(c) and bool(c.unconfirmed) and _has_expired(c),
-        lambda c: f"too few nodes confirmed that {c.unconfirmed[0]} is unhealthy",
-    ),
-    Row(
         Verdict.GIVE_UP,
-        lambda c: _is_first_step(c) and _has_expired(c),
-        lambda c: f"the run could not start within {c.limits.valid_s:g} s: {single_line(c.evidence.unknown_reason)}".removesuffix(": "),
-    ),
-    Row(
-        Verdict.GIVE_UP,
-        lambda c: _is_first_step(c) and len(c.recent_runs(c.spec.budget, only_this=True)) >= c.spec.budget.runs,
+        lambda c: _is_first_step(c) and not c.has_recovered and len(c.recent_runs(c.spec.budget, only_this=True)) >= c.spec.budget.runs,
         lambda c: f"this remediation has used up its budget of {c.spec.budget.runs} runs",
     ),
     Row(
         Verdict.GIVE_UP,
-        lambda c: _is_first_step(c) and len(c.recent_runs(c.limits.budget, only_this=False)) >= c.limits.budget.runs,
+        lambda c: (
+            _is_first_step(c) and not c.has_recovered and len(c.recent_runs(c.limits.budget, only_this=False)) >= c.limits.budget.runs
+        ),
         lambda c: f"the shared budget of {c.limits.budget.runs} runs for all remediations is used up",
     ),
+    Row(Verdict.WAIT, lambda c: bool(delay_reason(c)), delay_reason),
+    Row(Verdict.OVER, lambda c: _is_first_step(c) and bool(c.unconfirmed) and _has_expired(c), _obstacle),
     Row(
         Verdict.GIVE_UP,
-        lambda c: _since_step_s(c) >= c.spec.settle_s + c.limits.valid_s,
-        lambda _: "cannot determine whether the last step fixed the problem",
+        lambda c: _is_first_step(c) and _has_expired(c),
+        lambda c: f"the run could not start within {c.limits.valid_s:g} s: {_obstacle(c)}".removesuffix(": "),
     ),
-    Row(Verdict.WAIT, lambda c: c.evidence.is_active is None, lambda _: "no Alertmanager confirms that the alert is firing"),
-    Row(Verdict.WAIT, lambda c: bool(c.unconfirmed), lambda c: f"waiting for enough nodes to confirm that {c.unconfirmed[0]} is unhealthy"),
-    Row(
-        Verdict.WAIT,
-        lambda c: bool(c.unmet_preconditions),
-        lambda c: f"{c.unmet_preconditions[0]} is not healthy, and is needed to serve clients during the step",
-    ),
-    Row(Verdict.WAIT, lambda c: bool(c.evidence.paused_by), lambda c: f"remediations are paused by {c.evidence.paused_by}"),
-    Row(Verdict.WAIT, lambda c: bool(c.evidence.busy_reason), lambda c: c.evidence.busy_reason),
-    Row(
-        Verdict.WAIT,
-        lambda c: _is_first_step(c) and c.cooldown_remaining_s > 0,
-        lambda c: f"the cooldown after the last run ends in {c.cooldown_remaining_s:.0f} s",
-    ),
-    Row(Verdict.WAIT, lambda c: c.evidence.running_steps >= c.limits.max_concurrent, lambda _: "another run is in progress"),
+    Row(Verdict.GIVE_UP, _has_expired, lambda c: f"the last step was not seen to fix the problem; {_obstacle(c)}".removesuffix("; ")),
+    Row(Verdict.WAIT, lambda c: bool(_obstacle(c)), _obstacle),
     Row(Verdict.DRY_RUN, lambda c: c.spec.mode is Mode.DRY_RUN, lambda _: "the step would start now"),
     Row(Verdict.ASK, lambda c: c.spec.mode is Mode.ASK and not c.run.is_approved, lambda _: "waiting for an operator's approval"),
 )

@@ -38,15 +38,15 @@ class OpenAlerts:
     suppressed: tuple[Labels, ...] = ()
 
 
-async def fetch_open_alerts(settings: Alerts, matchers: Iterable[Iterable[Matcher]]) -> tuple[OpenAlerts | None, tuple[str, ...]]:
-    """Return the open alerts that may match one of the matcher lists, and a message for each Alertmanager that failed.
+async def fetch_open_alerts(settings: Alerts, matchers: Iterable[Iterable[Matcher]]) -> tuple[OpenAlerts | None, dict[str, str]]:
+    """Return the open alerts that may match one of the matcher lists, and a message for the URL of each Alertmanager that failed.
 
     The alerts are None if no Alertmanager responded.
     """
     queries = queries_for(matchers)
     results = await asyncio.gather(*(_query_alertmanager(settings, url, queries) for url in settings.alertmanagers))
     responses = [item for result in results if isinstance(result, list) for item in result]
-    failures = tuple(result for result in results if isinstance(result, str))
+    failures = {url: result for url, result in zip(settings.alertmanagers, results, strict=True) if isinstance(result, str)}
     if not responses:
         return None, failures
     firing = (item for response in responses for item in response.firing)

@@ -9,19 +9,16 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import replace
+from collections.abc import Mapping
+from dataclasses import asdict, replace
 from functools import partial
 
 import structlog
 
 from actions.base import ActionError
-from actions.command import inherited_environment, run_checked
-from actions.docker_engine import DockerEngine
-from actions.http_exchange import Request, send
 from agent.configuration.model import Configuration, Group
 from agent.configuration.remediation_references import action_of, limits_of, node_aliases, remediation_specs, step_kind
-from agent.configuration.remediations import AGENT, ALL, Alerts, Call, Remediation, Restart, Step
+from agent.configuration.remediations import AGENT, ALL, Alerts, Remediation, Step
 from agent.coordination.coordinator import Committed, Coordinator, Snapshot
 from agent.coordination.health_report import ReportedCheck
 from agent.coordination.remediation_runs import (
@@ -42,15 +39,26 @@ from agent.decision.transaction import Operation, Verb
 from agent.monitoring.gates import GateKeeper
 from agent.monitoring.silences import Silences
 from agent.policies.alert_matching import MatchedAlerts
-from agent.policies.remediation import Evidence, Limits, Mode, PastRun, RemediationInput, RemediationSpec, Run, Verdict, evaluate
+from agent.policies.remediation import (
+    Evidence,
+    Limits,
+    Mode,
+    PastRun,
+    RemediationInput,
+    RemediationSpec,
+    Run,
+    Verdict,
+    delay_reason,
+    evaluate,
+)
 from agent.policies.step_assignment import StepAssignment, assign_step
 from agent.remediation.alertmanagers import fetch_open_alerts
 from agent.remediation.intake import match_alerts_cooperatively
+from agent.remediation.steps import execute_step
 from agent.reporting.events import EventLog
 from agent.reporting.remediation_status import remediations_status
 from agent.reporting.status import RemediationsStatus
 from agent.toolkit.clock import Clock
-from agent.toolkit.docker_client import ContainerState
 from agent.toolkit.errors import CoordinationError, QuorateError
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.repeated_warning import RepeatedWarning
@@ -106,6 +114,9 @@ class Remediator:
         self._node_aliases: Mapping[str, frozenset[str]] = {}
         self.first_seen: dict[str, Instant] = {}
         """When this node first saw each run, and each run's next step. Time limits use only the local clock, never another node's."""
+        self._delayed_at: dict[str, Instant] = {}
+        self._alert_missing_since: dict[str, Instant] = {}
+        """Both by the identity of a run, as in `Run`."""
         self._reviewed: dict[RunKey, str] = {}
         """The dry runs whose alerts had stopped firing when the mode changed."""
         self._steps: dict[RunKey, asyncio.Task[None]] = {}
@@ -146,7 +157,7 @@ class Remediator:
         self.status = remediations_status(runs, pause)
         self._record_first_seen(runs)
         await self._prune_past_runs(runs)
-        await self._repeat_dry_runs(runs)
+        await self._reopen_runs(runs)
         open_runs = {run_key: stored for run_key, stored in runs.items() if stored.run.end is None and run_key[0] in self._specs}
         if not open_runs:
             return False
@@ -165,6 +176,13 @@ class Remediator:
         now = self._clock.now()
         keys = {key for stored in runs.values() for key in _timestamp_keys(stored.run)}
         self.first_seen = {key: self.first_seen.get(key, now) for key in keys}
+        self._delayed_at = {key: instant for key, instant in self._delayed_at.items() if key in keys}
+        self._alert_missing_since = {key: instant for key, instant in self._alert_missing_since.items() if key in keys}
+
+    def _is_recent(self, identity: str) -> bool:
+        """Return whether the run took its first step less than `valid_for` ago."""
+        began_at = self.first_seen.get(_began_key(identity))
+        return began_at is not None and observer_elapsed_s(began_at, self._clock.now()) < self._limits.valid_s
 
     async def _prune_past_runs(self, runs: Mapping[RunKey, IndexedRun]) -> None:
         """Delete the past remediation runs that are too old to count towards any budget.
@@ -174,23 +192,32 @@ class Remediator:
         now = self._clock.now()
         longest_s = max([self._limits.budget.within_s, *(spec.budget.within_s for spec in self._specs.values())])
         for run_key, stored in runs.items():
-            remaining = tuple(past for past in stored.run.past if observer_elapsed_s(self.first_seen[past.identity], now) < longest_s)
+            remaining = tuple(
+                past for past in stored.run.past if observer_elapsed_s(self.first_seen[_began_key(past.identity)], now) < longest_s
+            )
             if remaining != stored.run.past and stored.run.end is not None:
                 await self._write(run_key, replace(stored.run, past=remaining), stored.index)
 
-    async def _repeat_dry_runs(self, runs: Mapping[RunKey, IndexedRun]) -> None:
-        """Start a real run for each finished dry run, if the remediation is no longer in dry-run mode and the alert is still firing.
+    def _may_reopen(self, run_key: RunKey, runs: Mapping[RunKey, IndexedRun]) -> bool:
+        """Return whether the run was a dry run and the mode has changed, or has just helped and its checks fail again."""
+        run = runs[run_key].run
+        spec = self._specs[run_key[0]]
+        if run.end is Verdict.DRY_RUN:
+            return spec.mode is not Mode.DRY_RUN and self._reviewed.get(run_key) != run.identity
+        if run.end is not Verdict.HELPED or not spec.confirm or not self._is_recent(run.identity):
+            return False
+        return not self._decision_input(run_key, runs[run_key], runs, self._gates.reachable_nodes(), None).unconfirmed
 
-        Otherwise nothing would happen until Alertmanager resends the alert after its repeat_interval. Only the node that ended the dry run
-        does this, so that nodes with different configuration files do not start and end runs in a loop.
+    async def _reopen_runs(self, runs: Mapping[RunKey, IndexedRun]) -> None:
+        """Start another run for an alert that is still firing, because Alertmanager would resend it only after its repeat_interval.
+
+        Only the node that ended the run does this, so that nodes with different configuration files do not start and end runs in a loop.
         """
         due = {
             run_key: stored
             for run_key, stored in runs.items()
-            if stored.run.end is Verdict.DRY_RUN
-            and run_key[0] in self._specs
-            and self._specs[run_key[0]].mode is not Mode.DRY_RUN
-            and self._reviewed.get(run_key) != stored.run.identity
+            if run_key[0] in self._specs
+            and self._may_reopen(run_key, runs)
             and self._assignment(run_key, stored.run, self._gates.reachable_nodes()).node == self._node
         }
         if not due or (matched := await self._match_open_alerts()) is None:
@@ -201,7 +228,7 @@ class Remediator:
                 continue
             run = StoredRun(self._clock.nonce(), alert, self._clock.wall_s(), past=stored.run.past)
             if await self._write((name, node), run, stored.index):
-                sentence = f"alert {alert} is still firing after the dry run, and triggered remediation {name} for {node}"
+                sentence = f"alert {alert} is still firing after the last run, and triggered remediation {name} for {node}"
                 self._record_event(EventKind.REMEDIATION_CALLED, (name, node), sentence, run)
 
     def _next_step(self, run_key: RunKey, run: StoredRun) -> Step | None:
@@ -223,7 +250,7 @@ class Remediator:
     async def _match_open_alerts(self) -> tuple[MatchedAlerts, MatchedAlerts] | None:
         """Return the matches of the firing alerts and of the suppressed alerts, or None if no Alertmanager responds."""
         alerts, failures = await fetch_open_alerts(self._alerts, (spec.matchers for spec in self._specs.values()))
-        self._alertmanager_failures = "; ".join(failures)
+        self._alertmanager_failures = "; ".join(failures.values())
         if failures:
             self._alertmanager_warning.warn(self._alertmanager_failures)
         else:
@@ -255,25 +282,39 @@ class Remediator:
         steps = self._remediations[name].steps
         step = self._next_step(run_key, run)
         assignment = self._assignment(run_key, run, reachable)
+        case = self._decision_input(run_key, stored, runs, reachable, matched)
+        self._note_times(run.identity, case)  # on every node, because any may become responsible
         if assignment.node != self._node:
             return
         if assignment.is_skipped:
             await self._skip_step(run_key, stored, f"{node} is unreachable")
             return
-        verdict, reason = evaluate(self._decision_input(run_key, stored, runs, reachable, matched))
+        verdict, reason = evaluate(case)
         if assignment.has_no_capable_node and verdict in (Verdict.BEGIN, Verdict.ASK, Verdict.DRY_RUN):
             await self._skip_step(run_key, stored, "no node that can take this step is reachable")
         elif verdict is Verdict.BEGIN:
             await self._start_step(run_key, stored, snapshot, f"{reason}; approved by {run.approved_by}" if run.approved_by else reason)
         elif verdict is Verdict.ASK:
             plan = ", then if necessary ".join(map(action_of, steps[run.next_step :]))
-            awaiting_approval = replace(run, is_asking=True, sentence=f"waiting for approval to {plan}"[:MAX_MESSAGE_LENGTH])
-            if awaiting_approval != run and await self._write(run_key, awaiting_approval, stored.index):
+            awaiting_approval = replace(
+                run, is_asking=True, waiting_for="", sentence=f"waiting for approval to {plan}"[:MAX_MESSAGE_LENGTH]
+            )
+            if awaiting_approval != run and await self._write(run_key, awaiting_approval, stored.index) and not run.is_asking:
                 sentence = f"approval needed to {plan} for {node} (remediation {name}, alert {run.alert})"
                 self._record_event(EventKind.REMEDIATION_ASKS, run_key, sentence, run)
-        elif verdict is not Verdict.WAIT:
+        elif verdict is Verdict.WAIT:
+            await self._keep_waiting(run_key, stored, case, reason)
+        else:
             sentence = f"would {action_of(step)} now, but the mode is dry_run" if verdict is Verdict.DRY_RUN else reason
             await self._end_run(run_key, stored, verdict, sentence)
+
+    def _note_times(self, identity: str, case: RemediationInput) -> None:
+        if delay_reason(case):
+            self._delayed_at[identity] = case.now
+        if case.evidence.is_active is False:
+            self._alert_missing_since.setdefault(identity, case.now)
+        else:
+            self._alert_missing_since.pop(identity, None)
 
     def _decision_input(
         self,
@@ -287,7 +328,8 @@ class Remediator:
         run = stored.run
         results = self._gates.reported_checks()
         unhealthy = _nodes_with_status(results, Status.UNHEALTHY)
-        passing = _nodes_with_status(results, Status.HEALTHY, Status.DEGRADED)
+        complete = {check: {name: report.for_gates for name, report in by_node.items()} for check, by_node in results.items()}
+        passing = _nodes_with_status(complete, Status.HEALTHY, Status.DEGRADED)
         if AGENT not in results:
             is_gone = node not in reachable and not self._groups.led_by(node)
             unhealthy[AGENT] = frozenset({node} if is_gone else ())
@@ -295,7 +337,7 @@ class Remediator:
         has_acted = any(past.identity == run.identity for past in run.past)
         started_at = self.first_seen[f"{run.identity} {run.next_step}"] if has_acted else None
         past = tuple(
-            PastRun(other, target, self.first_seen[past_run.identity], past_run.helped)
+            PastRun(other, target, self.first_seen[_began_key(past_run.identity)], past_run.helped)
             for (other, target), other_stored in runs.items()
             for past_run in other_stored.run.past
             if past_run.identity != run.identity
@@ -308,9 +350,10 @@ class Remediator:
             passing=passing,
             healthy=frozenset(
                 check
-                for check, by_node in results.items()
+                for check, by_node in complete.items()
                 if by_node and all(report.status is Status.HEALTHY for report in by_node.values())
             ),
+            alert_only=frozenset(check for check, by_node in results.items() if any(map(_fails_without_trigger, by_node.values()))),
             alerting_nodes=1 if matched is None else len(matched[0].nodes),
             running_steps=sum(bool(other.run.taken_by) for other in runs.values()),
             paused_by=self.status.paused,
@@ -318,10 +361,27 @@ class Remediator:
             past_runs=past,
             unknown_reason=self._alertmanager_failures if matched is None else "",
         )
-        state = Run(node, self.first_seen[run.identity], run.next_step, started_at, bool(run.approved_by))
+        state = Run(
+            node,
+            self.first_seen[run.identity],
+            run.next_step,
+            started_at,
+            bool(run.approved_by),
+            self._delayed_at.get(run.identity),
+            self._alert_missing_since.get(run.identity),
+        )
         return RemediationInput(self._specs[name], self._limits, state, evidence, self._clock.now())
 
     # ------------------------------------------------------------ acting
+
+    async def _keep_waiting(self, run_key: RunKey, stored: IndexedRun, case: RemediationInput, reason: str) -> None:
+        """Store why the run waits. An approval does not outlast a long delay, because the operator gave it under other conditions."""
+        run = replace(stored.run, waiting_for=reason[:MAX_MESSAGE_LENGTH])
+        waited_s = observer_elapsed_s(case.run.step_ended_at or case.run.arrived_at, case.now)
+        if (run.approved_by or run.is_asking) and delay_reason(case) and waited_s >= case.limits.valid_s:
+            run = replace(run, approved_by="", is_asking=False, sentence="")
+        if run != stored.run:
+            await self._write(run_key, run, stored.index)
 
     async def _skip_step(self, run_key: RunKey, stored: IndexedRun, reason: str) -> None:
         run = stored.run
@@ -335,7 +395,7 @@ class Remediator:
         past = run.past
         if all(past_run.identity != run.identity for past_run in past):
             past = (*past, StoredPastRun(run.identity, self._clock.wall_s()))
-        started = replace(run, taken_by=self._node, past=past)
+        started = replace(run, taken_by=self._node, past=past, waiting_for="", replaces=None)
         step_key_entry = snapshot.entries.get(STEP_GUARD_KEY)
         operations = (
             write_operation(*run_key, started, stored.index),
@@ -377,7 +437,10 @@ class Remediator:
             replace(past_run, helped=HELPED_BY_VERDICT.get(verdict)) if past_run.identity == run.identity else past_run
             for past_run in run.past
         )
-        if await self._write(run_key, replace(run, end=verdict, sentence=sentence[:MAX_MESSAGE_LENGTH], past=past), stored.index):
+        ended = replace(run, end=verdict, sentence=sentence[:MAX_MESSAGE_LENGTH], past=past, waiting_for="", replaces=None)
+        if verdict is Verdict.OVER and run.replaces is not None and self._is_recent(run.replaces.identity):
+            ended = StoredRun(**asdict(run.replaces), end=Verdict.HELPED, past=past)
+        if await self._write(run_key, ended, stored.index):
             self._record_event(
                 EventKind.REMEDIATION_ENDED,
                 run_key,
@@ -398,58 +461,18 @@ def _nodes_with_status(results: Mapping[str, Mapping[str, ReportedCheck]], *stat
     return {check: frozenset(node for node, report in by_node.items() if report.status in statuses) for check, by_node in results.items()}
 
 
+def _fails_without_trigger(report: ReportedCheck) -> bool:
+    return report.is_alert_only or (report.gate_status is Status.UNHEALTHY and report.status is not Status.UNHEALTHY)
+
+
 def _timestamp_keys(run: StoredRun) -> tuple[str, ...]:
     """Return the keys under which `first_seen` stores the times for a remediation run, its next step and its past runs."""
-    return run.identity, f"{run.identity} {run.next_step}", *(past.identity for past in run.past)
+    return run.identity, f"{run.identity} {run.next_step}", *(_began_key(past.identity) for past in run.past)
+
+
+def _began_key(identity: str) -> str:
+    return f"{identity} began"
 
 
 def _after_step(run: StoredRun, sentence: str) -> StoredRun:
-    return replace(run, next_step=run.next_step + 1, taken_by="", sentence=sentence[:MAX_MESSAGE_LENGTH])
-
-
-# ------------------------------------------------------------------ steps
-#
-# Executes one remediation step, on this host or through a webhook. It makes no decisions. Only targets named in the configuration are
-# touched. Alert labels are never passed to a command or a URL.
-
-RESTART_TIMEOUT_S = 60.0
-"""Time allowed for a systemd unit to restart and report that it is running."""
-STOP_GRACE_S = 10.0
-REQUEST_TIMEOUT_S = 5.0
-NOT_RESTARTABLE = frozenset({ContainerState.PAUSED, ContainerState.REMOVING, ContainerState.MISSING})
-
-SwitchOver = Callable[[str, str], Awaitable[str]]
-"""Takes a group and a node, and switches the group over if that node leads it. Returns a message, or raises QuorateError."""
-
-
-async def execute_step(step: Step, node: str, switch_over: SwitchOver) -> str:
-    """Execute the step for `node` and return a description of what was done. Raises ActionError or QuorateError."""
-    if step.restart is not None:
-        return await _restart(step.restart)
-    if step.command is not None:
-        args = step.command.run
-        output = await run_checked(args[0], args, inherited_environment(), step.command.timeout)
-        return f"{args[0]} succeeded{f': {output}' if output else ''}"
-    if step.switchover is not None:
-        return await switch_over(step.switchover, node)
-    if step.webhook is not None:
-        return await _call_webhook(step.webhook, node)
-    raise ActionError("this version of quorate does not support the step")
-
-
-async def _restart(target: Restart) -> str:
-    if target.container is None:
-        assert target.unit is not None
-        await run_checked("systemctl", ("systemctl", "restart", "--", target.unit), inherited_environment(), RESTART_TIMEOUT_S)
-        return f"restarted {target.unit}"
-    engine = DockerEngine(target.host, REQUEST_TIMEOUT_S)
-    state = (await engine.inspect(target.container)).state
-    if state in NOT_RESTARTABLE:
-        raise ActionError(f"container {target.container} was not restarted because it is {state.value}")
-    await engine.restart(target.container, STOP_GRACE_S)
-    return f"restarted container {target.container}"
-
-
-async def _call_webhook(webhook: Call, node: str) -> str:
-    request = Request(webhook.method, webhook.url.replace("{node}", node), headers_file=webhook.headers_file, tls=webhook.client_tls)
-    return await send("the webhook", request, REQUEST_TIMEOUT_S)
+    return replace(run, next_step=run.next_step + 1, taken_by="", waiting_for="", sentence=sentence[:MAX_MESSAGE_LENGTH])

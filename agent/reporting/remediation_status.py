@@ -37,4 +37,5 @@ def _status(name: str, node: str, run: StoredRun) -> RemediationStatus:
         state = f"acting on {run.taken_by}"
     else:
         state = "asks" if run.is_asking else "open"
-    return RemediationStatus(run.identity, name, node, run.alert, state, run.sentence, run.arrived_wall_s, run.next_step, run.approved_by)
+    sentence = "; ".join(filter(None, (run.sentence, run.waiting_for)))
+    return RemediationStatus(run.identity, name, node, run.alert, state, sentence, run.arrived_wall_s, run.next_step, run.approved_by)

@@ -17,7 +17,7 @@ from tests.polling import WAIT_LIMIT_S, eventually
 from tests.servers.one_process import OneProcess
 
 OK = 200
-ROUTE = {"receiver": "quorate", "group_by": ["..."], "group_wait": "100ms", "group_interval": "1s", "repeat_interval": "1s"}
+ROUTE = {"receiver": "quorate", "group_by": ["..."], "group_wait": "100ms", "group_interval": "1s", "repeat_interval": "4h"}
 
 
 class Alertmanager(OneProcess):
@@ -59,11 +59,11 @@ class Alertmanager(OneProcess):
         ends = datetime.now(UTC) + (timedelta(seconds=-1) if is_resolved else timedelta(hours=1))
         self.request("/api/v2/alerts", [{"labels": labels, "endsAt": ends.isoformat()}])
 
-    def silence(self, alertname: str) -> None:
-        """Silence the alert for an hour, as an operator would."""
+    def silence(self, alertname: str, duration_s: float = 3600) -> None:
+        """Silence the alert, as an operator would."""
         now = datetime.now(UTC)
         matcher = {"name": "alertname", "value": alertname, "isRegex": False, "isEqual": True}
-        times = {"startsAt": now.isoformat(), "endsAt": (now + timedelta(hours=1)).isoformat()}
+        times = {"startsAt": now.isoformat(), "endsAt": (now + timedelta(seconds=duration_s)).isoformat()}
         self.request("/api/v2/silences", {"matchers": [matcher], **times, "createdBy": "a test", "comment": "maintenance"})
 
     def request(self, path: str, value: object = None) -> bytes:

@@ -159,7 +159,9 @@ ALLOWED_IMPORTS: Mapping[str, str] = {
     "notifications": "toolkit checks actions decision policies configuration coordination monitoring reporting",
     "remediation": "toolkit checks actions decision policies configuration coordination monitoring reporting engines group daemon",
     "jobs": "watchdog toolkit checks actions decision policies configuration coordination reporting engines traffic group daemon",
-    "preconditions": "toolkit checks actions decision configuration coordination routing monitoring reporting engines group daemon",
+    "preconditions": (
+        "toolkit checks actions decision configuration coordination routing monitoring reporting engines group remediation daemon"
+    ),
     "setup": "watchdog toolkit actions decision configuration coordination engines jobs daemon",
 }
 """What each directory may import besides itself. The command line and the daemon connect them all."""

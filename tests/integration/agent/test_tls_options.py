@@ -22,7 +22,7 @@ from agent.daemon.groups import build_remote_fencer
 from agent.daemon.wiring import open_coordinator
 from agent.notifications.transports import build_transport
 from agent.remediation.alertmanagers import fetch_open_alerts
-from agent.remediation.remediator import execute_step
+from agent.remediation.steps import execute_step
 from agent.routing.endpoint_builder import build_endpoints
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.tls import server_context

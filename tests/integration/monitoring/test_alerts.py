@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
+import aiohttp
 import pytest
 import yaml
 
@@ -165,6 +166,13 @@ class Deployment:
     async def finished_run(self) -> StoredRun | None:
         return next((run for run in await self.runs() if run.end is not None), None)
 
+    async def waits_for(self, text: str) -> None:
+        async def is_shown() -> bool:
+            status = await client.fetch_status(self.api["n3"])
+            return status is not None and any(text in run.sentence for run in status.remediations.open)
+
+        await eventually_async(is_shown, what=text)
+
     @property
     def steps(self) -> list[str]:
         """Return the steps that have run, in order."""
@@ -250,16 +258,45 @@ async def test_dry_run_reports_the_step_without_running_it(tmp_path: Path) -> No
         assert deployment.steps == []
 
 
-async def test_unconfirmed_alert_is_not_remediated_and_a_silence_ends_the_run(tmp_path: Path) -> None:
+async def test_run_outlasts_a_silence_and_a_restart_of_alertmanager(tmp_path: Path) -> None:
+    async def is_named() -> bool:
+        results = (await client.fetch_status(deployment.api["n1"])).preconditions
+        return ("alertmanager_access", alertmanager.url, "failed") in [(result.name, result.subject, result.state) for result in results]
+
     (tmp_path / "healthy").touch()
     async with running_deployment(tmp_path) as deployment:
-        await eventually_async(deployment.runs, READY_TIMEOUT_S)
-        await eventually_async(lambda: deployment.log_of("n2").count("check.changed") >= 1, READY_TIMEOUT_S)
-        assert await deployment.finished_run() is None
-        deployment.alertmanager.silence("JobDown")
-        run = await eventually_async(deployment.finished_run, READY_TIMEOUT_S)
-        assert run is not None
-        assert (run.end, run.sentence, deployment.steps) == (Verdict.OVER, "the alert is silenced or inhibited", [])
+        alertmanager = deployment.alertmanager
+        await deployment.waits_for("too few nodes")
+        (opened,) = await deployment.runs()
+        alertmanager.silence("JobDown", 12)
+        await deployment.waits_for("silenced")
+        (tmp_path / "healthy").unlink()
+        await eventually_async(lambda: deployment.steps)
+        alertmanager.kill()
+        await deployment.waits_for(alertmanager.url)
+        await eventually_async(is_named)
+        alertmanager.start()
+        await deployment.waits_for("restarted")
+        assert deployment.steps == ["one"]
+        alertmanager.post_alert({"alertname": "JobDown"})
+        run = await eventually_async(deployment.finished_run)
+        assert (run.identity, run.end, deployment.steps) == (opened.identity, Verdict.HELPED, ["one", "two"])
+
+
+async def test_relapse_needs_no_webhook_and_a_late_webhook_does_not_replace_the_fix(tmp_path: Path) -> None:
+    step = {"command": {"run": ["/bin/sh", "-c", f"echo fix >> {tmp_path}/steps; touch {tmp_path}/healthy"]}}
+    async with running_deployment(tmp_path, steps=[step], cooldown="30s") as deployment:
+        await eventually_async(deployment.finished_run)
+        (tmp_path / "healthy").unlink()
+        await deployment.waits_for("cooldown")
+        fixed = await eventually_async(deployment.finished_run)
+        assert (fixed.end, deployment.steps) == (Verdict.HELPED, ["fix", "fix"])
+
+        labels = {"alertname": "JobDown"}
+        deployment.alertmanager.post_alert(labels, is_resolved=True)
+        late = {"version": "4", "alerts": [{"status": "firing", "labels": labels}]}
+        async with aiohttp.request("POST", f"http://{deployment.api['n1']}/api/v1/alerts", json=late, raise_for_status=True):
+            assert await eventually_async(deployment.finished_run) == fixed
 
 
 async def test_unreachable_host_is_power_cycled_by_another_node(tmp_path: Path) -> None:

@@ -8,7 +8,7 @@ import pytest
 
 from actions.base import ActionError
 from agent.configuration.remediations import Restart, Step
-from agent.remediation.remediator import execute_step
+from agent.remediation.steps import execute_step
 from tests.plugins.left_out import require_part
 from tests.polling import eventually_async
 from tests.servers.docker import DockerServer

@@ -1,7 +1,16 @@
 from __future__ import annotations
 
 from agent.coordination.coordinator import Snapshot
-from agent.coordination.remediation_runs import IndexedRun, StoredPastRun, StoredRun, parse_runs, run_key, run_to_open, write_operation
+from agent.coordination.remediation_runs import (
+    IndexedRun,
+    StoredFix,
+    StoredPastRun,
+    StoredRun,
+    parse_runs,
+    run_key,
+    run_to_open,
+    write_operation,
+)
 from agent.decision.transaction import Entry
 from agent.policies.remediation import Verdict
 
@@ -23,6 +32,6 @@ def test_open_run_is_kept_and_a_finished_run_passes_its_history_to_the_next() ->
     assert run_to_open({RULE_AND_NODE: IndexedRun(RUN, 8)}, RULE_AND_NODE, NEW_RUN) is None
     ended = StoredRun("r1", "ShopDown", 10.0, 1, end=Verdict.HELPED, past=RUN.past)
     assert run_to_open({RULE_AND_NODE: IndexedRun(ended, 8)}, RULE_AND_NODE, NEW_RUN) == (
-        StoredRun("r2", "ShopDown", 90.0, past=RUN.past),
+        StoredRun("r2", "ShopDown", 90.0, past=RUN.past, replaces=StoredFix("r1", "ShopDown", 10.0, 1, "", "")),
         8,
     )

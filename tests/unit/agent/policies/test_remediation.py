@@ -51,24 +51,37 @@ def test_remediation_starts_when_every_condition_is_met() -> None:
 @pytest.mark.parametrize(
     ("case", "verdict", "fragment"),
     [
-        (with_evidence(is_active=False), Verdict.OVER, "resolved"),
-        (with_evidence(is_suppressed=True), Verdict.OVER, "silenced"),
+        (with_evidence(is_active=False, unhealthy={}, passing={"shop": frozenset({"pg1"})}), Verdict.OVER, "resolved"),
+        (with_evidence(is_active=False), Verdict.WAIT, "restarted"),
+        (replace(with_evidence(is_active=False), run=replace(RUN, alert_missing_since=NOW.after(-181))), Verdict.OVER, "resolved"),
+        *(
+            (replace(with_evidence(**delay), run=replace(RUN, arrived_at=NOW.after(-9000))), Verdict.WAIT, fragment)
+            for delay, fragment in (
+                ({"is_suppressed": True}, "silenced"),
+                ({"silenced": frozenset({"shop"})}, "silence"),
+                ({"paused_by": "anna"}, "anna"),
+                ({"past_runs": (past_run(100),)}, "cooldown"),
+            )
+        ),
+        (with_run(arrived_at=NOW.after(-9000), delayed_at=NOW.after(-2)), Verdict.BEGIN, ""),
+        (with_run(next_step=1, step_ended_at=NOW.after(-9000), delayed_at=NOW.after(-2)), Verdict.BEGIN, ""),
+        (with_evidence(unhealthy={}, alert_only=frozenset({"shop"})), Verdict.WAIT, "no level"),
         (with_evidence(is_active=None), Verdict.WAIT, "no Alertmanager"),
-        (with_evidence(unhealthy={"shop": frozenset({"pg1"})}), Verdict.WAIT, "to confirm that shop"),
+        (with_evidence(unhealthy={"shop": frozenset({"pg1"})}), Verdict.WAIT, "confirm that shop"),
         (with_evidence(healthy=frozenset()), Verdict.WAIT, "spare is not healthy"),
         (with_evidence(busy_reason="main is paused"), Verdict.WAIT, "main is paused"),
         (with_evidence(running_steps=1), Verdict.WAIT, "another run"),
         (with_evidence(alerting_nodes=2), Verdict.GIVE_UP, "2 nodes"),
-        (with_evidence(past_runs=(past_run(100),)), Verdict.WAIT, "800 s"),
+        (with_evidence(past_runs=(past_run(100),)), Verdict.WAIT, "14 min"),
         (with_evidence(past_runs=(past_run(1000),)), Verdict.BEGIN, ""),
-        (with_evidence(past_runs=(past_run(1000, helped=False),)), Verdict.WAIT, "800 s"),
+        (with_evidence(past_runs=(past_run(1000, helped=False),)), Verdict.WAIT, "14 min"),
         (with_evidence(past_runs=(past_run(100, node="pg1"),)), Verdict.BEGIN, ""),
         (with_evidence(past_runs=tuple(past_run(20000 + n) for n in range(3))), Verdict.GIVE_UP, "budget of 3 runs"),
         (with_evidence(past_runs=tuple(past_run(90000 + n) for n in range(9))), Verdict.BEGIN, ""),
         (with_evidence(past_runs=tuple(past_run(9000, name=f"r{n}") for n in range(6))), Verdict.GIVE_UP, "budget of 6 runs"),
         (with_spec(mode=Mode.DRY_RUN), Verdict.DRY_RUN, "would start"),
         (with_spec(mode=Mode.ASK), Verdict.ASK, "approval"),
-        (with_spec(confirm={"shop": TARGET_NODE}), Verdict.WAIT, "to confirm that shop"),
+        (with_spec(confirm={"shop": TARGET_NODE}), Verdict.WAIT, "confirm that shop"),
         (with_run(arrived_at=NOW.after(-601)), Verdict.GIVE_UP, "600 s"),
         (replace(with_evidence(unhealthy={}), run=replace(RUN, arrived_at=NOW.after(-601))), Verdict.OVER, "too few nodes"),
         (with_run(next_step=1, step_ended_at=NOW.after(-10)), Verdict.WAIT, "take effect"),
@@ -86,7 +99,9 @@ def test_step_has_helped_if_the_check_is_healthy_again() -> None:
     after = with_run(next_step=1, step_ended_at=NOW.after(-61))
     healthy = {"shop": frozenset({"pg1"})}
     assert evaluate(replace(after, evidence=replace(EVIDENCE, unhealthy={}, passing=healthy))) == (Verdict.HELPED, "shop is healthy again")
-    assert evaluate(replace(after, evidence=replace(EVIDENCE, is_active=False)))[0] is Verdict.HELPED
+    assert evaluate(replace(after, evidence=replace(EVIDENCE, is_active=False)))[0] is Verdict.WAIT
+    one_of_two = replace(EVIDENCE, passing={"db": frozenset({"pg1"})})
+    assert evaluate(replace(after, spec=replace(SPEC, confirm={"shop": 2, "db": 1}), evidence=one_of_two))[0] is Verdict.WAIT
     assert evaluate(replace(after, evidence=replace(EVIDENCE, unhealthy={})))[0] is Verdict.WAIT, "no node reports it as healthy"
     on_target = replace(SPEC, confirm={"shop": TARGET_NODE})
     assert (
@@ -96,7 +111,7 @@ def test_step_has_helped_if_the_check_is_healthy_again() -> None:
     late = replace(after, run=replace(after.run, step_ended_at=NOW.after(-661)))
     assert evaluate(replace(late, evidence=replace(EVIDENCE, unhealthy={}))) == (
         Verdict.GIVE_UP,
-        "cannot determine whether the last step fixed the problem",
+        "the last step was not seen to fix the problem; too few nodes confirm that shop is unhealthy",
     )
 
 

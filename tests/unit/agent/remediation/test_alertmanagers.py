@@ -34,5 +34,6 @@ def test_many_remediations_are_combined_into_a_few_length_limited_queries() -> N
 )
 async def test_the_cause_of_a_failure_is_reported(status: int, body: bytes, cause: str) -> None:
     async with answering(b"HTTP/1.1 %d X\r\nContent-Length: %d\r\n\r\n%s" % (status, len(body), body)) as port:
-        alerts, (failure,) = await fetch_open_alerts(Alerts(alertmanagers=(f"http://127.0.0.1:{port}",)), [[]])
+        alerts, failures = await fetch_open_alerts(Alerts(alertmanagers=(f"http://127.0.0.1:{port}",)), [[]])
+    failure = failures[f"http://127.0.0.1:{port}"]
     assert (alerts, cause in failure, str(port) in failure) == (None, True, True)

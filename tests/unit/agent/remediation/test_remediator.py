@@ -22,7 +22,7 @@ from agent.decision.transaction import Operation, Verb
 from agent.monitoring.gates import GateKeeper
 from agent.monitoring.scheduler import Scheduler
 from agent.monitoring.silences import Silences
-from agent.policies.remediation import Verdict
+from agent.policies.remediation import RESEND_S, Verdict
 from agent.remediation.remediations import Remediations
 from agent.remediation.remediator import Remediator
 from agent.reporting.events import EventLog
@@ -152,7 +152,7 @@ async def test_past_runs_outside_every_budget_window_are_pruned(tmp_path: Path) 
     async with remediating_node(tmp_path, "true") as agent:
         await agent.write("one", replace(RUN, end=Verdict.HELPED, past=(StoredPastRun("r0", 0.0, helped=True),)))
         await agent.write("two", replace(RUN, identity="r2", end=Verdict.HELPED))
-        await eventually_async(lambda: "r0" in agent.remediator.first_seen, 30)
+        await eventually_async(lambda: "r0 began" in agent.remediator.first_seen, 30)
         agent.clock.shift_s += 86401
         await agent.write("three", RUN)  # the remediator polls after each change, and every few seconds
 
@@ -169,7 +169,11 @@ async def test_leaving_dry_run_acts_on_an_alert_that_is_still_firing(tmp_path: P
         await agent.write("one", replace(RUN, end=Verdict.DRY_RUN))
         await agent.write("two", replace(RUN, identity="r2"))
         await agent.clock.advance_until(
-            lambda: len(agent.logged(EventKind.REMEDIATION_ASKS)) == 2 if firing == "Down" else agent.logged(EventKind.REMEDIATION_ENDED)
+            lambda: (
+                len(agent.logged(EventKind.REMEDIATION_ASKS)) == 2
+                if firing == "Down"
+                else any(run.sentence for run in agent.remediator.status.open)
+            )
         )
         run = await agent.run("one")
         expected = (None, "waiting for approval to run /bin/sh") if firing == "Down" else (Verdict.DRY_RUN, "")
@@ -213,6 +217,10 @@ async def test_a_stored_run_with_an_unknown_node_or_step_ends_without_acting(tmp
         agent.text = agent.text.replace("steps: [", 'steps: [{webhook: {url: "http://127.0.0.1:1/{node}"}}, ')
         agent.reload("act")
         await agent.store.transact((write_operation("one", node, replace(RUN, next_step=next_step), 0),), 5)
+        await eventually_async(
+            lambda: agent.logged(EventKind.REMEDIATION_ENDED) or any(run.sentence for run in agent.remediator.status.open)
+        )
+        agent.clock.shift_s += RESEND_S + 1
         await agent.clock.advance_until(lambda: agent.logged(EventKind.REMEDIATION_ENDED))
         assert agent.logged(EventKind.REMEDIATION_STEP) == []
 
@@ -228,10 +236,13 @@ async def test_a_pause_stops_a_step_that_was_about_to_start(tmp_path: Path) -> N
         assert await agent.run("one") == RUN
 
 
-async def test_run_ends_without_a_step_if_its_confirming_check_is_silenced(tmp_path: Path) -> None:
-    async with remediating_node(tmp_path, f"touch {tmp_path}/done") as agent:
-        await agent.silences.start(["job"], 3600, "anna", "")
-        await agent.write("one", RUN)
-        await agent.clock.advance_until(lambda: agent.has_ended("one"))
-        assert (await agent.run("one")).end is Verdict.OVER
+async def test_long_silence_delays_a_run_and_voids_its_approval(tmp_path: Path) -> None:
+    async with remediating_node(tmp_path, f"touch {tmp_path}/done", "ask") as agent:
+        await agent.silences.start(["job"], 36000, "anna", "")
+        await agent.write("one", replace(RUN, approved_by="anna"))
+        await eventually_async(lambda: any("silence" in run.sentence for run in agent.remediator.status.open))
+        agent.clock.shift_s += 3600
+        await eventually_async(lambda: [run.approved_by for run in agent.remediator.status.open] == [""])
+        await agent.silences.end(["job"], "anna")
+        await eventually_async(lambda: agent.logged(EventKind.REMEDIATION_ASKS))
         assert not (tmp_path / "done").exists()

@@ -7,7 +7,7 @@ import pytest
 
 from actions.base import ActionError
 from agent.configuration.remediations import Call, FixedCommand, Restart, Step
-from agent.remediation.remediator import execute_step
+from agent.remediation.steps import execute_step
 from tests.servers.static_http import answering_http
 
 

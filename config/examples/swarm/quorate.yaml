@@ -1,3 +1,4 @@
+# yaml-language-server: $schema=../../schema.json
 # One agent that monitors the services of a Swarm. stack.yaml deploys it.
 nodes:
   quorate: {listen: "0.0.0.0:8480"}

@@ -95,7 +95,7 @@ HA_PAIR = """\
 coordination: {local: {path: /c}}
 nodes: {n1: {}}
 checks:
-  east: {type: cloudspace, cloudspace: east, kubeconfig: /k/east, provider: {type: kubernetes, pools: {runners: {min: 4}}}}
+  east: {type: cloudspace, level: deep, cloudspace: east, kubeconfig: /k/east, provider: {type: kubernetes, pools: {runners: {min: 4}}}}
   west: {type: cloudspace, cloudspace: west, kubeconfig: /k/west}
 gates: {ha: {needs: [east, east/runners, west/any]}}
 ha: {primary: east, secondary: west, gate: ha}

@@ -189,14 +189,13 @@ shop-container:
         service = await self._engine.swarm_service(name)
         if service is None:
             return None
+        if service.is_completed:
+            return _Reading(healthy(f"job {name} has completed"), ServiceFacts(0, 0))
         further = self._tasks.findings(name, service.tasks, SystemClock().wall_s())[:1]
         if service.is_update_paused:
             further.append(degraded(Cause.UPDATE_PAUSED, f"the update of {name} has failed and is paused (see: docker service ps {name})"))
         facts = ServiceFacts(service.serving, self.options.replicas or service.expected)
-        waiting = (
-            clean(task.error) for task in service.tasks if task.error and task.state == "pending" and task.desired_state == "running"
-        )
-        finding = self._replicas_finding(name, facts, next(waiting, ""))
+        finding = self._replicas_finding(name, facts, service.error)
         return _Reading(finding, facts, further=tuple(further) if self._watch.is_enabled else ())
 
     def _replicas_finding(self, name: str, facts: ServiceFacts, reason: str = "") -> Finding:

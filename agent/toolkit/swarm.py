@@ -35,6 +35,8 @@ class SwarmService:
     identity: str
     expected: int
     is_update_paused: bool
+    is_completed: bool
+    """It is a job, and all its tasks have succeeded."""
     tasks: tuple[Task, ...] = ()
 
     @property
@@ -42,10 +44,20 @@ class SwarmService:
         """The number of replicas that serve. Swarm's own count includes the tasks on dead nodes."""
         return len({task.slot for task in self.tasks if task.is_serving})
 
+    @property
+    def error(self) -> str:
+        """Why the newest task of a replica does not run, if Swarm says so."""
+        newest = {task.slot: task for task in sorted(self.tasks, key=lambda task: task.created_wall_s)}
+        return next((task.error for task in newest.values() if task.error), "")
+
 
 def parse_service(details: Any) -> SwarmService:
     is_update_paused = (details.get("UpdateStatus") or {}).get("State") in ("paused", "rollback_paused")
-    return SwarmService(str(details["ID"]), int(details["ServiceStatus"]["DesiredTasks"]), is_update_paused)
+    expected = int(details["ServiceStatus"]["DesiredTasks"])
+    completed = int(details["ServiceStatus"].get("CompletedTasks") or 0)
+    job = details["Spec"]["Mode"].get("ReplicatedJob")
+    required = completed + expected if job is None else int(job.get("TotalCompletions") or expected)
+    return SwarmService(str(details["ID"]), expected, is_update_paused, is_completed=completed >= max(1, required))
 
 
 def parse_task(details: Any) -> Task:

@@ -75,8 +75,20 @@ def server_findings(service: Service, *, must_serve: bool) -> Iterator[Finding]:
         yield (unhealthy if must_serve else degraded)(Cause.BACKEND_DOWN, f"service {service.name} has no servers")
     elif len(service.down) >= service.servers:
         yield unhealthy(Cause.BACKEND_DOWN, f"all {service.servers} server(s) of service {service.name} are DOWN")
+    elif not service.serving and (must_serve or service.down):
+        yield unhealthy(Cause.BACKEND_DOWN, f"each server of service {service.name} is DOWN or has the weight 0")
     elif service.down:
         yield degraded(
             Cause.BACKEND_DOWN,
             f"{len(service.down)} of {service.servers} servers of service {service.name} are DOWN: {join_some(service.down)}",
         )
+
+
+def forwarding_findings(service: Service, final: Sequence[Service]) -> Iterator[Finding]:
+    """Yield the findings for the services to which a required one passes its requests. It is only degraded while one of them serves."""
+    serves = any(other.servers is None or other.serving for other in final)
+    if service.weighted is not None and not service.forwards_to:
+        yield unhealthy(Cause.BACKEND_DOWN, f"all weights of service {service.name} are 0")
+    for other in final:
+        for finding in server_findings(other, must_serve=True):
+            yield (degraded if serves else unhealthy)(Cause.BACKEND_DOWN, f"behind {service.name}, {finding.sentence}")

@@ -35,9 +35,20 @@ from checks.network import Failure, ProbeFailed, Progress, attempt, join_some, p
 from checks.secret_file import at_most_one, secret_of
 from checks.state_file import StatefulOptions
 from checks.tls_trust import TlsCheckOptions
-from checks.traefik.api import entry_findings, login_failure, parse, read_list, server_findings
+from checks.traefik.api import entry_findings, forwarding_findings, login_failure, parse, read_list, server_findings
 from checks.traefik.clients import RequestOptions, expiry_findings, fetch_certificate, parse_server_name, probe_request
-from checks.traefik.facts import MEASUREMENTS, Certificate, EntryPoint, Overview, Router, Service, State, TraefikFacts, entries_named
+from checks.traefik.facts import (
+    MEASUREMENTS,
+    Certificate,
+    EntryPoint,
+    Overview,
+    Router,
+    Service,
+    State,
+    TraefikFacts,
+    entries_named,
+    final_services,
+)
 from checks.traefik.issued_certificates import IssuedCertificates, names_to_test
 from checks.traefik.known_routers import KnownRouters, matches_any
 from checks.traefik.metrics import Metrics, read_metrics, reload_findings
@@ -340,6 +351,7 @@ edge:
             for service in services:
                 if isinstance(service, Service):
                     yield from server_findings(service, must_serve=True)
+                    yield from forwarding_findings(service, final_services(service, facts.services))
         if self.level is Level.DEEP:
             yield from self._deep_findings(facts)
 

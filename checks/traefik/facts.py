@@ -100,10 +100,35 @@ class Router:
 
 
 @parsed(frozen=True)
+class Server:
+    """A server of a load balancer. With the weight 0 it receives no requests."""
+
+    url: str = ""
+    weight: int = 1
+
+
+@parsed(frozen=True)
+class Share:
+    """An entry of a weighted service."""
+
+    name: str
+    weight: int = 1
+
+
+@parsed(frozen=True)
+class Forwarding:
+    """The section `weighted`, `mirroring` or `failover` of a service that passes requests on to others."""
+
+    services: tuple[Share, ...] = ()
+    service: str = ""
+    fallback: str = ""
+
+
+@parsed(frozen=True)
 class LoadBalancer:
     """The load balancer of a service. Only its servers and the presence of a health check are read."""
 
-    servers: tuple[object, ...] = ()
+    servers: tuple[Server, ...] = ()
     health_check: object = Field(default=None, alias="healthCheck")
 
 
@@ -116,6 +141,22 @@ class Service:
     error: tuple[str, ...] = ()
     server_status: dict[str, str] | None = Field(default=None, alias="serverStatus")
     load_balancer: LoadBalancer | None = Field(default=None, alias="loadBalancer")
+    weighted: Forwarding | None = None
+    mirroring: Forwarding | None = None
+    failover: Forwarding | None = None
+
+    @property
+    def forwards_to(self) -> tuple[str, ...]:
+        """The full names of the services that answer its requests."""
+        section = self.weighted or self.mirroring or self.failover or Forwarding()
+        names = (*(share.name for share in section.services if share.weight > 0), section.service, section.fallback)
+        return tuple(name if "@" in name else f"{name}@{self.name.partition('@')[2]}" for name in names if name)
+
+    @property
+    def serving(self) -> int:
+        """The number of its own servers that receive requests."""
+        unused = {server.url for server in (self.load_balancer or LoadBalancer()).servers if server.weight <= 0}
+        return max(0, (self.servers or 0) - len(unused.union(self.down)))
 
     @property
     def servers(self) -> int | None:
@@ -124,7 +165,7 @@ class Service:
 
     @property
     def down(self) -> tuple[str, ...]:
-        """The servers that Traefik sends no requests to."""
+        """The servers that fail Traefik's health check."""
         return tuple(sorted(address for address, status in (self.server_status or {}).items() if status != UP))
 
     @property
@@ -192,7 +233,7 @@ MEASUREMENTS: tuple[Measurement[TraefikFacts], ...] = (
         "servers_up",
         Unit.NONE,
         "Servers of a service that receive requests.",
-        lambda f: {s.name: (s.servers or 0) - len(s.down) for s in _load_balanced(f)},
+        lambda f: {s.name: s.serving for s in _load_balanced(f)},
         labels=("service",),
     ),
     Measurement("certificate_expiry", Unit.TIMESTAMP, "When a certificate expires.", _expiries, labels=("name",)),
@@ -203,3 +244,15 @@ MEASUREMENTS: tuple[Measurement[TraefikFacts], ...] = (
 def entries_named(entries: Iterable[Router] | Iterable[Service], name: str) -> tuple[Router | Service, ...]:
     """Return the entries called `name`. A name without `@provider` matches any provider."""
     return tuple(entry for entry in entries if entry.name == name or entry.name.partition("@")[0] == name)
+
+
+def final_services(service: Service, services: Iterable[Service]) -> list[Service]:
+    """Return the services that in the end answer the requests which `service` passes on."""
+    unvisited = {other.name: other for other in services}
+    pending = list(service.forwards_to)
+    reached = []
+    while pending:
+        if (other := unvisited.pop(pending.pop(0), None)) is not None:
+            reached.append(other)
+            pending += other.forwards_to
+    return [other for other in reached if not other.forwards_to]

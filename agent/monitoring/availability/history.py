@@ -33,6 +33,7 @@ from agent.toolkit.text import without_controls
 from agent.toolkit.threads import JobTimeout, Worker
 from agent.toolkit.waiting import cancel_and_wait
 from checks.base import Status
+from checks.findings import Cause
 
 if TYPE_CHECKING:
     from agent.reporting.write_availability import WriteAvailability
@@ -113,10 +114,11 @@ class AvailabilityHistory:
             return
         interval_ms = round(1000 * (state.scheduled.every_s + state.scheduled.timeout_s))
         observation = Observation(State[state.last.status.name], now_ms, interval_ms, is_outage=state.status is Status.UNHEALTHY)
+        is_hang = Cause.TIMEOUT in state.last.causes  # it has lasted since the run began
         if state.last.status is Status.UNHEALTHY:
             cause = _bounded(next(iter(state.last.causes), ""), MAX_CAUSE_BYTES)
             observation = replace(observation, cause=cause, note=_bounded(state.last.sentence, MAX_NOTE_BYTES))
-        self._recorder.observe(subject, observation)
+        self._recorder.observe(subject, observation, now_ms - round(1000 * state.last.latency_s) if is_hang else None)
         if state.last.status is not Status.UNKNOWN:
             key = (state.name, self._recorder.wall_ms(now_ms) // HALF_HOUR_MS)
             runs, total_s = self._latencies.get(key, (0, 0.0))

@@ -439,3 +439,27 @@ async def test_router_whose_resolver_provides_no_certificate_is_degraded(traefik
         traefik.change(f"http: {json.dumps(http)}\ntls: {{certificates: [{', '.join(certificates)}]}}")
         await eventually_async(partial(has_causes, *causes))
         assert [await has_causes(*causes) for _ in range(3)] == [True] * 3
+
+
+async def test_only_servers_that_receive_requests_count(traefik: TraefikServer) -> None:
+    def balancer(*servers: dict) -> dict:
+        return {"loadBalancer": {"healthCheck": {"path": "/", "interval": "200ms"}, "servers": servers}}
+
+    def weighted(**weights: int) -> dict:
+        return {"weighted": {"healthCheck": {}, "services": [{"name": name, "weight": weight} for name, weight in weights.items()]}}
+
+    with backend() as url:
+        cases = {
+            "down": (balancer({"url": DEAD_BACKEND}), Status.UNHEALTHY),
+            "up": (balancer({"url": url}), Status.HEALTHY),
+            "drained": (balancer({"url": DEAD_BACKEND}, {"url": url, "weight": 0}), Status.UNHEALTHY),
+            "half": (weighted(up=1, down=1), Status.DEGRADED),
+            "blue": (weighted(up=1, down=0), Status.HEALTHY),
+            "green": (weighted(up=0, down=1), Status.UNHEALTHY),
+            "mirrored": ({"mirroring": {"service": "green@file", "mirrors": [{"name": "up"}]}}, Status.UNHEALTHY),
+            "spare": ({"failover": {"service": "down", "fallback": "up"}}, Status.DEGRADED),
+        }
+        routers = {name: {"rule": f"Path(`/{name}`)", "service": name} for name in cases}
+        traefik.change(json.dumps({"http": {"routers": routers, "services": {name: service for name, (service, _) in cases.items()}}}))
+        for name, (_, status) in cases.items():
+            await wait_for_status(traefik, Level.READINESS, status, "" if status is Status.HEALTHY else "DOWN", services=[name])

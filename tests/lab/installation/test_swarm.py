@@ -19,6 +19,8 @@ IMAGE = "127.0.0.1:5000/quorate:local"
 SERVICES = {
     "web": "--replicas 2 --replicas-max-per-node 1",
     "db": "--constraint node.role==worker",
+    "job": "--mode replicated-job --replicas 2 --max-concurrent 1 --constraint node.role==manager",
+    "prune": "--mode global-job",
     "proxy": "--mode global",
     "worker": "--constraint node.role==manager --restart-delay 100ms",
     "api": "--constraint node.role==manager --update-order start-first",
@@ -53,7 +55,7 @@ def test_shipped_stack_reports_what_serves() -> None:
         worker.shell(f"docker swarm join --token {manager.shell('docker swarm join-token -q worker')} {manager.host.address}:2377")
         common = "--detach --no-resolve-image --no-healthcheck --stop-grace-period 1s --entrypoint sleep"
         for name, options in SERVICES.items():
-            manager.shell(f"docker service create --name shop_{name} {common} {options} {IMAGE} 9000")
+            manager.shell(f"docker service create --name shop_{name} {common} {options} {IMAGE} {0 if '-job' in options else 9000}")
         directory = shutil.copytree(ROOT / "config/examples/swarm", manager.config_dir / "swarm")
         with (directory / "quorate.yaml").open("a") as file:
             file.writelines(f"  {name}: {{type: docker, swarm_service: shop_{name}}}\n" for name in SERVICES if name != "web")

@@ -7,7 +7,7 @@ from agent.toolkit.http_response import HttpResponse
 from checks.base import Level, Status
 from checks.findings import Cause, degraded, unhealthy, unknown
 from checks.traefik.check import TraefikCheck, TraefikOptions, _conclude, _is_draining
-from checks.traefik.facts import Count, LoadBalancer, Overview, Router, Section, Service, State, TraefikFacts
+from checks.traefik.facts import Count, LoadBalancer, Overview, Router, Section, Server, Service, State, TraefikFacts
 
 OVERVIEW = Overview(http=Section(routers=Count(4), services=Count(5)))
 
@@ -19,7 +19,7 @@ def options_at(host: str, port: int) -> dict[str, object]:
 
 def service(name: str, down: int, total: int, *, is_checked: bool = True) -> Service:
     status = {f"http://192.0.2.{n}": "DOWN" if n < down else "UP" for n in range(total)}
-    balancer = LoadBalancer(servers=tuple(status), healthCheck={} if is_checked else None)
+    balancer = LoadBalancer(servers=tuple(map(Server, status)), healthCheck={} if is_checked else None)
     return Service(name=name, status=State.ENABLED, serverStatus=status, loadBalancer=balancer)
 
 

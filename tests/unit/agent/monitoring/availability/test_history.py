@@ -22,7 +22,7 @@ from agent.monitoring.availability.report import Day, UptimeReport
 from agent.monitoring.availability.spans import DAY_MS, Span, State, compact, span_of
 from agent.monitoring.availability.store import FILE_NAME, Changes, Store
 from agent.monitoring.rise_fall import RiseFall
-from checks.base import Status
+from checks.base import Result, Status
 from tests.polling import WAIT_LIMIT_S
 from tests.unit.agent.monitoring.availability.generated import GeneratedHistory, SettableClock, run_of, started_history
 
@@ -57,6 +57,16 @@ async def test_ninety_days_equal_an_independent_calculation(tmp_path: Path) -> N
     for days in (1, 30, 91):
         report = await report_of(history, NOW_S - days * 86400)
         assert generated.differences([asdict(subject) for subject in report.subjects], NOW_S - days * 86400) == []
+    await history.close()
+
+
+async def test_hang_counts_from_the_start_of_its_run(tmp_path: Path) -> None:
+    clock = SettableClock(NOW_S)
+    history = started_history(tmp_path, clock, ["web"])
+    play(history, clock, "h-")
+    history.record_check(replace(run_of("web", Status.UNHEALTHY), last=Result(Status.UNHEALTHY, "no response", 5.0, causes=("timeout",))))
+    play(history, clock, "h")
+    assert await durations_s(history) == (10, 5, 0, 0)
     await history.close()
 
 

@@ -101,7 +101,7 @@ async def test_client_can_register_arm_suspend_release_and_fence(client: Watchdo
     data.mkdir()
     await client.register("g", data, UID, 0.5)
     assert await client.adopt("g") is None
-    deadline = CLOCK.now().after(30)
+    deadline = CLOCK.now().after(500)
     acknowledged = await client.hand_over("g", 3, deadline, "n1", 1.0)
     assert (acknowledged.epoch, acknowledged.deadline, acknowledged.nonce) == (3, deadline, "n1")
     assert await client.adopt("g") == Armed(3, deadline, "n1")
@@ -126,7 +126,7 @@ async def test_client_can_register_arm_suspend_release_and_fence(client: Watchdo
 async def test_concurrent_requests_get_their_own_replies(client: WatchdogClient, tmp_path: Path) -> None:
     for number in range(5):
         await client.register(f"g{number}", tmp_path / str(number), UID, 0.5)
-    deadline = CLOCK.now().after(30)
+    deadline = CLOCK.now().after(500)
     replies = await asyncio.gather(*(client.hand_over(f"g{number}", number + 1, deadline, f"n{number}", 2.0) for number in range(5)))
     assert [(reply.epoch, reply.nonce) for reply in replies] == [(number + 1, f"n{number}") for number in range(5)]
 
@@ -162,7 +162,7 @@ async def test_frozen_watchdog_gives_an_unknown_outcome_and_then_counts_as_dead(
     os.kill(pid, signal.SIGSTOP)
     try:
         with pytest.raises(WatchdogError, match="outcome of the request is unknown"):
-            await client.hand_over("g", 1, CLOCK.now().after(5), "n", 0.1)
+            await client.hand_over("g", 1, CLOCK.now().after(500), "n", 0.1)
         assert client.alive, "it may only have been delayed"
         await eventually_async(lambda: not client.alive)
         assert deaths == [1]
@@ -181,7 +181,7 @@ async def test_briefly_delayed_watchdog_stays_alive_and_keeps_its_deadline(clien
     for _ in range(2):
         os.kill(pid, signal.SIGSTOP)
         with pytest.raises(WatchdogError, match="outcome of the request is unknown"):
-            await client.hand_over("g", 1, CLOCK.now().after(5), "n", 0.1)
+            await client.hand_over("g", 1, CLOCK.now().after(500), "n", 0.1)
         os.kill(pid, signal.SIGCONT)
         await eventually_async(lambda: client.greeting is not None)
         assert (await client.adopt("g")) is not None
@@ -229,7 +229,7 @@ async def test_cancelled_request_is_not_reported_as_a_watchdog_death(client: Wat
 async def test_request_queued_behind_another_times_out_without_being_sent(client: WatchdogClient) -> None:
     async with client._request_lock:
         with pytest.raises(WatchdogError, match="was not sent"):
-            await client.hand_over("g", 1, CLOCK.now().after(5), "n", 0.05)
+            await client.hand_over("g", 1, CLOCK.now().after(500), "n", 0.05)
     assert client.alive
 
 

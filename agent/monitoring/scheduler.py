@@ -261,7 +261,7 @@ class Scheduler:
     def _failed_requirements(self, entry: _Entry) -> list[CheckState]:
         """Return the required checks that are unhealthy. One that has no verdict yet does not count."""
         required = (self._entries[name].state for name in entry.state.scheduled.requires if name in self._entries)
-        return [state for state in required if state.status is Status.UNHEALTHY]
+        return [state for state in required if Status.UNHEALTHY in (state.status, state.action_status)]
 
     async def _probe(self, entry: _Entry) -> Outcome:
         timeout_s = entry.state.scheduled.timeout_s
@@ -320,7 +320,10 @@ class Scheduler:
 
 def _fails_only_above_liveness(state: CheckState) -> bool:
     """Return whether an unhealthy check without `level` passes its liveness test. It must then not prevent a failover by another check."""
-    return state.last is not None and state.last.trigger_status is not None and state.action_status is not Status.UNHEALTHY
+    last = state.last
+    if last is None or last.trigger_status is None or state.action_status is Status.UNHEALTHY:
+        return False
+    return not (last.is_alert_only and last.trigger_status is Status.UNKNOWN)  # such as a paused container
 
 
 def _skipped(required: CheckState, own: Result | None = None) -> Result:

@@ -104,6 +104,8 @@ class Server:
     """A server of a load balancer. With the weight 0 it receives no requests."""
 
     url: str = ""
+    address: str = ""
+    """Instead of `url`, for TCP."""
     weight: int = 1
 
 
@@ -155,7 +157,7 @@ class Service:
     @property
     def serving(self) -> int:
         """The number of its own servers that receive requests."""
-        unused = {server.url for server in (self.load_balancer or LoadBalancer()).servers if server.weight <= 0}
+        unused = {server.url or server.address for server in (self.load_balancer or LoadBalancer()).servers if server.weight <= 0}
         return max(0, (self.servers or 0) - len(unused.union(self.down)))
 
     @property

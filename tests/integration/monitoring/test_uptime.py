@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 import csv
 import itertools
+import subprocess
+import sys
 from pathlib import Path
 
 import aiohttp
@@ -14,7 +17,7 @@ from aiohttp.test_utils import RawTestServer
 from agent.demo import client
 from agent.demo.throwaway_postgres import free_port
 from tests.bench.service_agents import service_agents
-from tests.polling import eventually_async
+from tests.polling import WAIT_LIMIT_S, eventually_async
 
 pytestmark = pytest.mark.extended
 
@@ -53,6 +56,10 @@ async def test_failed_runs_count_and_omissions_are_reported(tmp_path: Path) -> N
             assert [row["name"] for row in csv.DictReader((await response.text()).splitlines())] == ["shop"]
             assert response.headers["Quorate-Incomplete"].startswith("stopped: ")
             assert response.content_disposition.filename == "availability-incomplete.csv"
+
+        command = (sys.executable, "-m", "agent", "uptime", "shop", "typo", "-c", agents.directory / "n1.yaml", "--node", "n1")
+        result = await asyncio.to_thread(subprocess.run, command, capture_output=True, text=True, timeout=WAIT_LIMIT_S)
+        assert (result.returncode, "typo" in result.stderr, "shop" in result.stderr) == (0, True, False)
 
         file = agents.directory / "state/n1/availability.sqlite"
         file.unlink()

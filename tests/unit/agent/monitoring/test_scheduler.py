@@ -323,11 +323,13 @@ async def test_close_cancels_hanging_runs_and_is_idempotent() -> None:
     assert not scheduler.states()
 
 
-@pytest.mark.parametrize(("liveness", "trigger"), [(Status.HEALTHY, Status.UNHEALTHY), (Status.UNHEALTHY, Status.UNKNOWN)])
+@pytest.mark.parametrize(
+    ("liveness", "trigger"), [(Status.HEALTHY, Status.UNHEALTHY), (Status.UNHEALTHY, Status.UNKNOWN), (Status.UNKNOWN, Status.UNKNOWN)]
+)
 async def test_only_the_liveness_of_a_required_check_without_level_prevents_a_failover(liveness: Status, trigger: Status) -> None:
     disk = ScriptedCheck()
     service = ScriptedCheck()
-    disk.result = Result(Status.UNHEALTHY, "full", trigger_status=liveness)
+    disk.result = Result(Status.UNHEALTHY, "full", is_alert_only=liveness is Status.UNKNOWN, trigger_status=liveness)
     service.result = Result(Status.UNHEALTHY, "dead")
     scheduler = Scheduler(ShiftedClock())
     await scheduler.reload([scheduled("disk", disk), scheduled("service", service, requires=("disk",))])

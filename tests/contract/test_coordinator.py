@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 
 import pytest
 
@@ -333,10 +334,9 @@ async def test_wait_returns_immediately_when_the_index_differs(coordinator: Coor
 async def test_wait_returns_the_current_entries_on_timeout(coordinator: Coordinator) -> None:
     await put(coordinator, KEY, b"1")
     before = await coordinator.read("pg/", TIMEOUT_S)
-    loop = asyncio.get_running_loop()
-    started = loop.time()
+    started = time.monotonic()  # the loop's clock omits stalls, which count towards this timeout
     assert await coordinator.wait("pg/", before.index, 0.3) == before
-    assert loop.time() - started >= 0.25
+    assert time.monotonic() - started >= 0.25
 
 
 @pytest.mark.parametrize("deletes", [False, True])

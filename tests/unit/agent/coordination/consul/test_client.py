@@ -7,6 +7,7 @@ import gc
 import gzip
 import socket
 import threading
+import time
 from collections.abc import AsyncIterator, Callable
 
 import pytest
@@ -254,11 +255,10 @@ async def test_last_error_is_raised_when_all_addresses_fail(make_client: MakeCli
 async def test_request_times_out_at_its_deadline(make_client: MakeClient) -> None:
     async with scripted_server(HANG) as hung:
         client = make_client(hung, clock=ManualClock())  # the message gives the time that was left when the request was sent
-        loop = asyncio.get_running_loop()
-        started = loop.time()
+        started = time.monotonic()
         with pytest.raises(CoordinationError, match=r"no response within 0\.3 s"):
             await client.send(WRITE, 0.3)
-        assert 0.25 < loop.time() - started < WAIT_LIMIT_S
+        assert 0.25 < time.monotonic() - started < WAIT_LIMIT_S
 
 
 # ---------------------------------------------------------------------------------------------------- responses

@@ -17,7 +17,15 @@ from typing import Annotated, ClassVar
 from pydantic import AfterValidator, Field, model_validator
 
 from agent.toolkit.clock import SystemClock
-from agent.toolkit.docker_client import SDK_MODULE, Container, ContainerState, DockerClient, DockerError
+from agent.toolkit.docker_client import (
+    RESPONSE_LIMIT_BYTES,
+    SDK_MODULE,
+    SWARM_LIMIT_BYTES,
+    Container,
+    ContainerState,
+    DockerClient,
+    DockerError,
+)
 from agent.toolkit.text import as_suffix, clean
 from checks.base import CheckOptions, Facts, FactsT, Level, Measurement, Result, Status, Unit
 from checks.crash_loop import RestartWatch, RestartWatchOptions, TaskWatch
@@ -138,7 +146,8 @@ shop-container:
         self._restarts: int | None = None
         self._watch = RestartWatch(level, options, options.host)
         self._tasks = TaskWatch()
-        self._engine = DockerClient(options.host, math.inf, options.client_tls)
+        limit_bytes = RESPONSE_LIMIT_BYTES if options.swarm_service is None else SWARM_LIMIT_BYTES
+        self._engine = DockerClient(options.host, math.inf, options.client_tls, limit_bytes)
 
     async def _probe_target(self, progress: Progress) -> Result:
         progress.enter(f"querying {self.options.host}", local_reason=Reason.LOCAL)

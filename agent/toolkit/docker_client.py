@@ -35,7 +35,8 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 SDK_MODULE = "agent.toolkit.docker_sdk"
-RESPONSE_LIMIT_BYTES = 16 << 20
+RESPONSE_LIMIT_BYTES = 4 << 20
+SWARM_LIMIT_BYTES = 16 << 20
 """Enough for the task history of a Swarm service with about 1,000 replicas."""
 MAX_THREADS = 16
 """The limit for each client. A thread outlives its request only while the SDK waits for a hung disk to read its configuration."""
@@ -115,7 +116,8 @@ class DockerClient:
     environment matters only then. The address is looked up once, so a client never moves to another Engine.
     """
 
-    def __init__(self, host: str, timeout_s: float, tls: Tls | None = None) -> None:
+    def __init__(self, host: str, timeout_s: float, tls: Tls | None = None, limit_bytes: int = RESPONSE_LIMIT_BYTES) -> None:
+        self._limit_bytes = limit_bytes
         self._host = host
         self._timeout_s = timeout_s
         self._tls = tls or Tls()
@@ -232,7 +234,7 @@ class DockerClient:
                 if self._url is None:
                     self._url = await self._in_thread(self._find_engine)
                 url = self._url
-                async with Relay(await self._connect(url), RESPONSE_LIMIT_BYTES) as relay:
+                async with Relay(await self._connect(url), self._limit_bytes) as relay:
                     return await self._in_thread(lambda: _call_sdk(task, call, url, relay, self._version or ""))
         except TimeoutError:
             raise DockerError(f"Docker did not respond within {timeout_s:g} s", is_timeout=True) from None

@@ -195,7 +195,7 @@ async def test_unreachable_engine_is_reported() -> None:
 @pytest.mark.parametrize(
     ("response", "sentence"),
     [
-        (http(200, " " * (17 << 20) + json.dumps(PAUSED)), "larger than the limit of 16 MiB"),
+        (http(200, " " * (5 << 20) + json.dumps(PAUSED)), "larger than the limit of 4 MiB"),
         (http(200, gzip.compress(json.dumps(PAUSED).encode()), "Content-Encoding: gzip"), "invalid response"),
         (b"", "did not send a complete HTTP response"),
     ],

@@ -189,7 +189,8 @@ def _findings(reading: Reading) -> Iterator[Finding]:
 
 def _node_findings(reading: Reading, cluster: Cluster) -> Iterator[Finding]:
     facts = reading.facts
-    if facts.pools and all(pool.status is Status.HEALTHY for pool in facts.pools):
+    is_blocked = not facts.available_nodes and any(node.is_ready for node in cluster.nodes)
+    if not is_blocked and facts.pools and all(pool.status is Status.HEALTHY for pool in facts.pools):
         return
     if not facts.available_nodes and (blocked := _describe_blocked(cluster)):
         yield unhealthy(Cause.PODS_NOT_SCHEDULED, f"{facts.name} has ready nodes but cannot start new pods: {blocked}")

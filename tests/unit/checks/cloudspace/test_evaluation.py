@@ -6,7 +6,7 @@ import pytest
 
 from checks.base import Level, Status
 from checks.cloudspace.evaluation import Reading, evaluate, format_duration
-from checks.cloudspace.facts import CloudspaceFacts, Cluster, Leaving, Node, ProviderFacts, ProviderPool, Waiting, pools_of
+from checks.cloudspace.facts import CloudspaceFacts, Cluster, Leaving, Node, Pool, ProviderFacts, ProviderPool, Waiting, pools_of
 from checks.cloudspace.provider import ProviderState
 from checks.network import Failure, Reason
 
@@ -240,3 +240,9 @@ def test_pool_is_healthy_at_its_minimum_size(minimum: int | None, ready: int, ex
     cluster = Cluster(NOW, tuple(Node(f"node-{number}", "runners", is_ready=number < ready) for number in range(5)))
     observed = reading(replace(READY, pools=(ProviderPool("runners", min=minimum),)), cluster)
     assert (evaluate(observed).status, observed.facts.parts["runners"]) == (expected, expected)
+
+
+def test_cordoned_cluster_is_unhealthy_even_if_its_pool_expects_no_node() -> None:
+    cluster = Cluster(0.0, (Node("node-0", is_cordoned=True),))
+    result = evaluate(Reading(CloudspaceFacts("east", pools=(Pool("runners", 0, 0),), cluster=cluster)))
+    assert (result.status, result.causes) == (Status.UNHEALTHY, ("pods_not_scheduled",))

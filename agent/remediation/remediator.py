@@ -306,7 +306,7 @@ class Remediator:
             await self._keep_waiting(run_key, stored, case, reason)
         else:
             sentence = f"would {action_of(step)} now, but the mode is dry_run" if verdict is Verdict.DRY_RUN else reason
-            await self._end_run(run_key, stored, verdict, sentence)
+            await self._end_run(run_key, stored, verdict, sentence, is_fixed=case.has_recovered or not case.spec.confirm)
 
     def _note_times(self, identity: str, case: RemediationInput) -> None:
         if delay_reason(case):
@@ -431,14 +431,14 @@ class Remediator:
                 return
             await asyncio.sleep(RETRY_DELAY_S)
 
-    async def _end_run(self, run_key: RunKey, stored: IndexedRun, verdict: Verdict, sentence: str) -> None:
+    async def _end_run(self, run_key: RunKey, stored: IndexedRun, verdict: Verdict, sentence: str, *, is_fixed: bool) -> None:
         run = stored.run
         past = tuple(
             replace(past_run, helped=HELPED_BY_VERDICT.get(verdict)) if past_run.identity == run.identity else past_run
             for past_run in run.past
         )
         ended = replace(run, end=verdict, sentence=sentence[:MAX_MESSAGE_LENGTH], past=past, waiting_for="", replaces=None)
-        if verdict is Verdict.OVER and run.replaces is not None and self._is_recent(run.replaces.identity):
+        if verdict is Verdict.OVER and is_fixed and run.replaces is not None and self._is_recent(run.replaces.identity):
             ended = StoredRun(**asdict(run.replaces), end=Verdict.HELPED, past=past)
         if await self._write(run_key, ended, stored.index):
             self._record_event(

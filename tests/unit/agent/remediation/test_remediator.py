@@ -14,7 +14,16 @@ from structlog.testing import capture_logs
 
 from agent.configuration.loader import parse
 from agent.coordination.local.coordinator import LocalCoordinator
-from agent.coordination.remediation_runs import KEY_PREFIX, PAUSE_KEY, StoredPastRun, StoredPause, StoredRun, parse_runs, write_operation
+from agent.coordination.remediation_runs import (
+    KEY_PREFIX,
+    PAUSE_KEY,
+    StoredFix,
+    StoredPastRun,
+    StoredPause,
+    StoredRun,
+    parse_runs,
+    write_operation,
+)
 from agent.coordination.values import encode
 from agent.daemon.group_operations import GroupOperations
 from agent.decision.event_kind import EventKind
@@ -246,3 +255,13 @@ async def test_long_silence_delays_a_run_and_voids_its_approval(tmp_path: Path) 
         await agent.silences.end(["job"], "anna")
         await eventually_async(lambda: agent.logged(EventKind.REMEDIATION_ASKS))
         assert not (tmp_path / "done").exists()
+
+
+async def test_earlier_fix_does_not_return_while_its_check_fails(tmp_path: Path) -> None:
+    async with remediating_node(tmp_path, "true", firing="Other") as agent:
+        fix = StoredFix("r0", "Down", 0.0, 1, "", "")
+        await agent.write("one", replace(RUN, replaces=fix, past=(StoredPastRun("r0", 0.0, helped=True),)))
+        await eventually_async(lambda: any(run.sentence for run in agent.remediator.status.open))
+        agent.clock.shift_s += RESEND_S + 1
+        await eventually_async(lambda: agent.has_ended("one"))
+        assert (await agent.run("one")).end is Verdict.OVER

@@ -94,7 +94,7 @@ router:
         address, connected = opened
         progress.enter(f"pinging {address}")
         with connected:
-            sent, round_trips_s = await _ping(connected, options.count, TIMEOUT_SHARE * (progress.timeout_s - progress.elapsed_s))
+            sent, round_trips_s = await _ping(connected, options.count, TIMEOUT_SHARE * progress.remaining_s)
         if not round_trips_s:
             sentence = f"{options.host} did not respond to ping within {progress.timeout_s:g} s"
             return unhealthy(Cause.TIMEOUT, sentence).result(PingFacts(address, 1.0, None))

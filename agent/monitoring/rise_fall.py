@@ -81,8 +81,7 @@ def step_parts(before: Mapping[str, ComponentState], result: Result, rise: int, 
     if result.facts is not None:
         if not result.facts.parts:
             return {}
-        initial = ComponentState(RiseFall(rise, fall), now)
-        return {name: _step(before.get(name, initial), status, now) for name, status in result.facts.parts.items()}
+        return {name: step_component(before.get(name), status, rise, fall, now) for name, status in result.facts.parts.items()}
     is_unknown = gate_status_of(result) is Status.UNKNOWN
     return {
         name: _step(part, Status.UNKNOWN, now) if is_unknown or part.missed + 1 >= fall else replace(part, missed=part.missed + 1)

@@ -30,7 +30,7 @@ async def run_query(
 ) -> tuple[Finding, float | None]:
     """Run the query, and return the finding and its value. Raises ProbeFailed if the server fails."""
     progress.enter("running the query")
-    left_s = progress.timeout_s - progress.elapsed_s
+    left_s = progress.remaining_s
     too_slow = Failure(
         Reason.QUERY,
         f"the query did not finish within the check's timeout of {progress.timeout_s:g} s, or waited for a lock",

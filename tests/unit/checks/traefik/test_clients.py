@@ -45,3 +45,6 @@ async def test_failure_of_one_server_name_does_not_hide_another() -> None:
             options = TraefikOptions(url=url, certificates=(f"a.test:{refused_port}", f"b.test:{garbage_port}"))
             result = await TraefikCheck(Level.DEEP, options).probe(WAIT_LIMIT_S, RunLog())
     assert result.causes == ("invalid_response", "connection_refused", "tls_error")
+    assert result.facts is None
+    assert "refuses connections" in result.sentence
+    assert "TLS handshake with b.test" in result.sentence

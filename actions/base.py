@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
-from agent.toolkit.masking import mask
+from agent.toolkit.security.masking import mask
 
 Lifetime = Callable[[], float | None]
 """Returns how many more seconds a VIP may stay assigned, or None for no limit.

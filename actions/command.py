@@ -12,8 +12,8 @@ from collections.abc import Mapping
 from typing import NamedTuple, Unpack
 
 from actions.base import ActionError, ActionTimeout
-from agent.toolkit.masking import mask
-from agent.toolkit.program import Credentials, StartOptions, Tail, run_to_end
+from agent.toolkit.security.masking import mask
+from agent.toolkit.system.program import Credentials, StartOptions, Tail, run_to_end
 
 OUTPUT_LIMIT_BYTES = 4096
 MAX_LINE_LENGTH = 200

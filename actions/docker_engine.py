@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from actions.base import ActionError, ActionTimeout
-from agent.toolkit.docker_client import DockerClient, DockerError
+from agent.toolkit.clients.docker_client import DockerClient, DockerError
 
 
 class DockerEngine(DockerClient):

@@ -14,13 +14,13 @@ from pathlib import Path
 import aiohttp
 
 from actions.base import ActionError, ActionTimeout
+from agent.toolkit.clients.http_response import SUCCESS_STATUSES, HttpResponse
+from agent.toolkit.clients.http_session import fetch, open_session
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.headers_file import read_headers_file
-from agent.toolkit.http_response import SUCCESS_STATUSES, HttpResponse
-from agent.toolkit.http_session import fetch, open_session
+from agent.toolkit.security.headers_file import read_headers_file
+from agent.toolkit.security.tls import Tls, TlsError
 from agent.toolkit.text import as_suffix, reason_of
 from agent.toolkit.threads import in_thread
-from agent.toolkit.tls import Tls, TlsError
 
 
 @dataclass(frozen=True, slots=True)

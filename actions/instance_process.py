@@ -14,7 +14,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from agent.toolkit.processes import START_TIME_FIELD, stat_fields
+from agent.toolkit.system.processes import START_TIME_FIELD, stat_fields
 from agent.watchdog.linux import pidfd_open, pidfd_send_signal
 from agent.watchdog.process import age_s
 from agent.watchdog.process_access import inspect

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from actions.base import ActionError, ActionTimeout
 from actions.command import inherited_environment, run_checked
-from agent.toolkit.program import Credentials, credentials_of_user
+from agent.toolkit.system.program import Credentials, credentials_of_user
 
 
 def privileges_for(os_user: str | None) -> Credentials:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from actions.base import ActionError
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.secrets import read_secret
+from agent.toolkit.security.secrets import read_secret
 
 
 def read_credential(key: str, path: Path | None, variable: str = "") -> str | None:

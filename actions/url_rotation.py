@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Awaitable, Callable
 
-from agent.toolkit.http_response import HttpResponse
+from agent.toolkit.clients.http_response import HttpResponse
 
 SERVER_ERROR = 500
 

@@ -36,7 +36,7 @@ def main() -> int:
         work(mode, int(descriptor), activity)
     with ExitStack() as startup:
         if argv[:1] == ["agent"]:
-            from agent.toolkit.priority import high_priority  # noqa: PLC0415 - see above
+            from agent.toolkit.system.priority import high_priority  # noqa: PLC0415 - see above
 
             startup.enter_context(high_priority())  # before any slow import: on a restarted leader, the lease is running out
             gc.disable()  # until everything is loaded: nearly all objects survive, and scanning them takes a tenth of the startup time

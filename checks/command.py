@@ -14,7 +14,7 @@ from typing import Annotated
 
 from pydantic import Field
 
-from agent.toolkit.program import OutputTooLong, Tail, capture
+from agent.toolkit.system.program import OutputTooLong, Tail, capture
 from agent.toolkit.text import clean
 from checks.network import INCONCLUSIVE, ProbeFailed, Progress, Reason
 

@@ -16,8 +16,8 @@ from urllib.parse import quote
 from pydantic import Field, SecretStr, TypeAdapter, model_validator
 from pydantic.dataclasses import dataclass as parsed
 
-from agent.toolkit.consul_api import token_header
-from agent.toolkit.http_response import HttpResponse
+from agent.toolkit.clients.consul_api import token_header
+from agent.toolkit.clients.http_response import HttpResponse
 from agent.toolkit.option_types import Duration
 from agent.toolkit.text import clean
 from agent.toolkit.units import parse_duration_s

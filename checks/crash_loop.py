@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from pydantic import TypeAdapter
 
-from agent.toolkit.swarm import Task
+from agent.toolkit.clients.swarm import Task
 from agent.toolkit.text import clean
 from checks.base import Level
 from checks.default_level import DefaultLevelOptions

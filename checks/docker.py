@@ -16,8 +16,7 @@ from typing import Annotated, ClassVar
 
 from pydantic import AfterValidator, Field, model_validator
 
-from agent.toolkit.clock import SystemClock
-from agent.toolkit.docker_client import (
+from agent.toolkit.clients.docker_client import (
     RESPONSE_LIMIT_BYTES,
     SDK_MODULE,
     SWARM_LIMIT_BYTES,
@@ -26,6 +25,7 @@ from agent.toolkit.docker_client import (
     DockerClient,
     DockerError,
 )
+from agent.toolkit.clock import SystemClock
 from agent.toolkit.text import as_suffix, clean
 from checks.base import CheckOptions, Facts, FactsT, Level, Measurement, Result, Status, Unit
 from checks.crash_loop import RestartWatch, RestartWatchOptions, TaskWatch

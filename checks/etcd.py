@@ -14,7 +14,7 @@ from typing import ClassVar
 from pydantic import Field, TypeAdapter
 from pydantic.dataclasses import dataclass as parsed
 
-from agent.toolkit.etcd_api import METRIC_PREFIXES, ServerMetrics, parse_metrics
+from agent.toolkit.clients.etcd_api import METRIC_PREFIXES, ServerMetrics, parse_metrics
 from agent.toolkit.option_types import Duration
 from agent.toolkit.text import clean, pluralise, size_text
 from checks.base import CheckOptions, Facts, Level, Measurement, Result, Unit

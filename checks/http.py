@@ -23,15 +23,15 @@ import aiohttp
 from pydantic import AfterValidator, Field, SecretStr, model_validator
 from yarl import URL
 
+from agent.toolkit.clients.http_response import HttpResponse
+from agent.toolkit.clients.http_session import fetch, open_session
 from agent.toolkit.connections import abort
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.headers_file import HEADER_NAME, read_headers_file
-from agent.toolkit.http_response import HttpResponse
-from agent.toolkit.http_session import fetch, open_session
 from agent.toolkit.option_types import Duration
+from agent.toolkit.security.headers_file import HEADER_NAME, read_headers_file
+from agent.toolkit.security.tls import Tls
 from agent.toolkit.text import clean
 from agent.toolkit.threads import in_thread
-from agent.toolkit.tls import Tls
 from checks.base import CheckOptions, Facts, Level, Measurement, Result, RunLog, Unit
 from checks.default_level import DefaultLevelOptions
 from checks.findings import Cause, Finding, conclude, degraded, healthy, joined, unhealthy

@@ -18,10 +18,10 @@ import aiohttp
 from pydantic import AfterValidator, BeforeValidator, TypeAdapter, ValidationError
 from yarl import URL
 
-from agent.toolkit.http_response import BODY_LIMIT_BYTES, HttpResponse
-from agent.toolkit.http_session import fetch, open_session
+from agent.toolkit.clients.http_response import BODY_LIMIT_BYTES, HttpResponse
+from agent.toolkit.clients.http_session import fetch, open_session
 from agent.toolkit.json_validation import validate_json
-from agent.toolkit.tls import Tls
+from agent.toolkit.security.tls import Tls
 from checks.network import RESOLVER, ProbeFailed, Progress, Reason, Resolver, explain_os_error
 from checks.tls_trust import context_for, explain_certificate, explain_handshake
 

@@ -10,7 +10,7 @@ from functools import cache
 from itertools import islice
 from typing import Any
 
-from agent.toolkit.masking import mask
+from agent.toolkit.security.masking import mask
 from checks.base import IDENTIFIER, AnyCheck, Facts, Measurement, Result, Status, Unit
 
 MAX_SAMPLES = 300

@@ -7,7 +7,7 @@ from pathlib import Path
 from pydantic import SecretStr
 
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.secrets import current_secret
+from agent.toolkit.security.secrets import current_secret
 from checks.network import ProbeFailed, Reason
 
 

@@ -7,9 +7,9 @@ import ssl
 from collections.abc import Iterator
 from typing import Any, ClassVar
 
+from agent.toolkit.security.tls import Tls, TlsError
+from agent.toolkit.security.tls_options import TlsOptions
 from agent.toolkit.text import clean
-from agent.toolkit.tls import Tls, TlsError
-from agent.toolkit.tls_options import TlsOptions
 from checks.base import CheckOptions
 from checks.findings import Cause
 from checks.network import Failure, ProbeFailed, Reason, explain_os_error

@@ -16,7 +16,7 @@ import structlog
 from hypothesis import HealthCheck, settings
 from structlog.dev import ConsoleRenderer, plain_traceback
 
-from agent.toolkit import masking
+from agent.toolkit.security import masking
 from tests.install import needs
 from tests.servers.docker import DockerServer
 from tests.servers.postgres import PostgresServer, copy_new_cluster, find_bin_dir

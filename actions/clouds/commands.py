@@ -12,7 +12,7 @@ from actions.vip.address import NetlinkVip, Vip
 from actions.vip.exec import VipCommands
 from actions.vip.interfaces import Interface
 from actions.vip.options import ExecVipOptions
-from agent.toolkit import capabilities
+from agent.toolkit.system import capabilities
 
 NOT_ON_HOST = "this host does not have the address"
 

@@ -15,7 +15,7 @@ from actions.base import ActionError
 from actions.endpoint import RateLimited
 from actions.secret_file import read_credential
 from actions.vip.options import HetznerOptions
-from agent.toolkit.http_response import SUCCESS_STATUSES
+from agent.toolkit.clients.http_response import SUCCESS_STATUSES
 from agent.toolkit.text import as_suffix
 from agent.toolkit.threads import in_thread
 

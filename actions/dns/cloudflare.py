@@ -35,9 +35,9 @@ from actions.dns.zone import DnsEndpoint
 from actions.endpoint import AccessUnknown, EndpointState, Leader, RateLimited
 from actions.proxies.options import BaseUrl
 from actions.secret_file import read_credential
-from agent.toolkit.http_response import SUCCESS_STATUSES
+from agent.toolkit.clients.http_response import SUCCESS_STATUSES
 from agent.toolkit.option_types import AbsolutePath
-from agent.toolkit.tls_options import TlsOptions
+from agent.toolkit.security.tls_options import TlsOptions
 from agent.toolkit.waiting import gather_or_cancel
 
 AUTOMATIC_TTL = 1

@@ -14,14 +14,14 @@ from urllib.parse import urlencode
 from actions.base import ActionError
 from actions.endpoint import RateLimited
 from actions.url_rotation import UrlRotation
-from agent.toolkit.http_response import SUCCESS_STATUSES
+from agent.toolkit.clients.http_response import SUCCESS_STATUSES
 from agent.toolkit.text import as_suffix
 from agent.toolkit.threads import in_thread
 
 if TYPE_CHECKING:
     import aiohttp
 
-    from agent.toolkit.tls import Tls
+    from agent.toolkit.security.tls import Tls
 
 REQUEST_TIMEOUT_S = 10.0
 """An upper limit. The callers that poll or update a record have shorter deadlines."""
@@ -55,7 +55,7 @@ class HttpApi:
         Raises ActionError if there is no response or access is denied, and RateLimited on HTTP 429.
         """
         from actions.http_exchange import Request, exchange_in_session  # noqa: PLC0415 - validating a configuration must not import aiohttp
-        from agent.toolkit.http_session import open_session  # noqa: PLC0415 - likewise
+        from agent.toolkit.clients.http_session import open_session  # noqa: PLC0415 - likewise
 
         headers = {**await in_thread(self._headers, "file"), **({} if body is None else {"Content-Type": "application/json"})}
         target = f"{path}{'?' if query else ''}{urlencode(query or {})}"

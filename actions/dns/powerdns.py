@@ -31,7 +31,7 @@ from actions.endpoint import Leader
 from actions.proxies.options import BaseUrl
 from actions.secret_file import read_credential
 from agent.toolkit.option_types import AbsolutePath
-from agent.toolkit.tls_options import TlsOptions
+from agent.toolkit.security.tls_options import TlsOptions
 
 NOT_FOUND = 404
 DNSSEC_TYPES = frozenset({"RRSIG", "NSEC"})

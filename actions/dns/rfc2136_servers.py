@@ -19,8 +19,8 @@ from actions.dns.records import Change, RecordKey, RecordSets, RecordType, zone_
 from actions.dns.rfc2136_options import Rfc2136Options
 from actions.dns.zone import ChangeRejected, NotReplaceable
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.masking import remember
-from agent.toolkit.secrets import read_small_file
+from agent.toolkit.security.masking import remember
+from agent.toolkit.security.secrets import read_small_file
 from agent.toolkit.threads import in_thread
 
 UPDATE_TIMEOUT_S = 5.0

@@ -12,8 +12,8 @@ from actions.postgres.instance import PostgresInstance
 from actions.postgres.process import request_reload
 from actions.postgres.session import PostgresSession, error_summary
 from agent.toolkit.reloading_files import FileSignature, signature_of
+from agent.toolkit.security.tls import Tls, TlsError
 from agent.toolkit.threads import in_thread
-from agent.toolkit.tls import Tls, TlsError
 
 _SETTINGS = ("ssl_cert_file", "ssl_key_file", "ssl_ca_file", "ssl_crl_file")
 _FILES = "SELECT name, current_setting(name) FROM unnest(%s::text[]) AS name WHERE current_setting('ssl')::bool"

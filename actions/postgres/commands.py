@@ -20,7 +20,7 @@ from actions.base import ActionError
 from actions.command import run_command
 from actions.instance import Login
 from actions.postgres.instance import PostgresInstance
-from agent.toolkit.program import Credentials, Tail, credentials_of_user
+from agent.toolkit.system.program import Credentials, Tail, credentials_of_user
 
 OUTPUT_LIMIT_BYTES = 64 * 1024
 

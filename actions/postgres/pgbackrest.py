@@ -21,7 +21,7 @@ from actions.postgres.commands import OUTPUT_LIMIT_BYTES, ProgramResult, program
 from actions.postgres.instance import PostgresInstance, parse_lsn
 from actions.postgres.pgbackrest_config import Config, Problem, example, read_config
 from actions.postgres.process import kill_leftovers
-from agent.toolkit.program import Tail
+from agent.toolkit.system.program import Tail
 from agent.toolkit.text import size_text
 from agent.toolkit.threads import in_thread
 

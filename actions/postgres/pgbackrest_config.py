@@ -10,7 +10,7 @@ from pathlib import Path
 from actions.base import ActionError
 from actions.postgres import files
 from actions.postgres.instance import PostgresInstance
-from agent.toolkit.masking import remember, secrets_in_variables
+from agent.toolkit.security.masking import remember, secrets_in_variables
 
 DEFAULT_CONFIGS = (Path("/etc/pgbackrest/pgbackrest.conf"), Path("/etc/pgbackrest.conf"))
 DEFAULT_INCLUDES = Path("/etc/pgbackrest/conf.d")

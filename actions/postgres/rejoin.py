@@ -51,8 +51,8 @@ from actions.postgres.replication import (
 from actions.postgres.session import PostgresSession, error_summary, fetch, upstream_connection, with_deadline
 from actions.postgres.settings import wait_for_replay_end
 from agent.toolkit.files import sync_directory
-from agent.toolkit.mounts import missing_mount
-from agent.toolkit.program import Tail
+from agent.toolkit.system.mounts import missing_mount
+from agent.toolkit.system.program import Tail
 from agent.toolkit.text import format_lsn, size_text
 
 WRITE_MARKERS = (b"need to copy", b"%) copied")

@@ -13,7 +13,7 @@ from pathlib import Path
 from actions.instance_process import last_lines
 from actions.postgres.instance import PostgresInstance
 from actions.postgres.process import current_postmaster
-from agent.toolkit.masking import mask
+from agent.toolkit.security.masking import mask
 
 _MESSAGE = re.compile(r"\b(?:DEBUG|LOG|INFO|NOTICE|WARNING|ERROR|FATAL|PANIC|DETAIL|HINT|CONTEXT|STATEMENT|QUERY|LOCATION):  .*")
 _SESSION_ERROR = re.compile(

@@ -19,7 +19,7 @@ from psycopg.sql import Composed
 from actions.base import ActionError, ActionTimeout
 from actions.instance import Login
 from actions.postgres.instance import PostgresInstance, Upstream
-from agent.toolkit.postgres_queries import run_bounded
+from agent.toolkit.clients.postgres_queries import run_bounded
 
 Connection = psycopg.AsyncConnection[TupleRow]
 T = TypeVar("T")

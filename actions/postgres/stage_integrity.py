@@ -9,7 +9,7 @@ from collections.abc import Callable
 from actions.base import ActionError
 from actions.postgres import commands
 from actions.postgres.stage import Stage
-from agent.toolkit.program import Tail
+from agent.toolkit.system.program import Tail
 from agent.toolkit.text import clean
 
 TIMEOUT_S = 7 * 24 * 3600.0

@@ -19,8 +19,8 @@ from actions.base import ActionError, ActionTimeout, ActionTooLate, Guard
 from actions.endpoint import EndpointState, Leader, Superseded
 from actions.ownership import set_owner
 from agent.toolkit import resolver
-from agent.toolkit.capabilities import CAP_CHOWN, is_effective
 from agent.toolkit.files import replacing
+from agent.toolkit.system.capabilities import CAP_CHOWN, is_effective
 from agent.toolkit.text import reason_of
 from agent.toolkit.threads import in_thread
 from agent.toolkit.waiting import shielded

@@ -19,8 +19,8 @@ from actions.proxies.common import CasConflict
 from actions.proxies.options import ConsulAccess, ConsulConfig
 from actions.secret_file import read_credential
 from actions.url_rotation import UrlRotation
-from agent.toolkit.consul_api import is_filtered_by_acls, token_header
-from agent.toolkit.http_response import SUCCESS_STATUSES, HttpResponse
+from agent.toolkit.clients.consul_api import is_filtered_by_acls, token_header
+from agent.toolkit.clients.http_response import SUCCESS_STATUSES, HttpResponse
 from agent.toolkit.text import clean
 from agent.toolkit.threads import in_thread
 

@@ -20,13 +20,13 @@ from actions.endpoint import EndpointState, Leader, LeaderEndpoint, RateLimited
 from actions.proxies.common import CasConflict, UpdateMark, check_epoch, retry_cas
 from actions.proxies.options import BaseUrl, EndpointOptions
 from actions.secret_file import read_credential
-from agent.toolkit.http_response import HttpResponse
-from agent.toolkit.kubernetes import Access, claim_of, in_cluster
+from agent.toolkit.clients.http_response import HttpResponse
+from agent.toolkit.clients.kubernetes import Access, claim_of, in_cluster
 from agent.toolkit.option_types import AbsolutePath
+from agent.toolkit.security.tls import Tls
+from agent.toolkit.security.tls_options import TlsOptions
 from agent.toolkit.text import as_suffix, clean
 from agent.toolkit.threads import in_thread
-from agent.toolkit.tls import Tls
-from agent.toolkit.tls_options import TlsOptions
 
 POD_LABEL: Final = "statefulset.kubernetes.io/pod-name"
 NO_POD: Final = "no-leader"

@@ -18,7 +18,7 @@ from pydantic import (
 )
 
 from agent.toolkit.option_types import AbsolutePath, Duration
-from agent.toolkit.tls_options import TlsOptions
+from agent.toolkit.security.tls_options import TlsOptions
 
 
 def _validate_socket(value: str) -> str:

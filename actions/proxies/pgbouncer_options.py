@@ -10,7 +10,7 @@ from pydantic import AfterValidator, Field, model_validator
 
 from actions.proxies.options import EndpointOptions, Identifier, Port, Socket
 from agent.toolkit.option_types import AbsolutePath, Duration
-from agent.toolkit.tls_options import PostgresTls
+from agent.toolkit.security.tls_options import PostgresTls
 
 MAX_PATIENCE_S = 5.0
 PREPARED_PATTERN = r"^/[A-Za-z0-9_./-]*\{node\}[A-Za-z0-9_./-]*$"

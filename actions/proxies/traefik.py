@@ -29,7 +29,7 @@ from actions.proxies.options import BaseUrl, ConsulConfig, EndpointOptions, KeyP
 from actions.proxies.traefik_api import Service, TraefikApi
 from agent.toolkit.hosts import with_port
 from agent.toolkit.option_types import AbsolutePath
-from agent.toolkit.tls_options import TlsOptions
+from agent.toolkit.security.tls_options import TlsOptions
 
 
 class Protocol(StrEnum):

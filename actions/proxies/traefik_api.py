@@ -9,9 +9,9 @@ from typing import TypeVar
 from pydantic import BaseModel, Field, TypeAdapter, ValidationError
 
 from actions.base import ActionError
-from agent.toolkit.http_response import HttpResponse
+from agent.toolkit.clients.http_response import HttpResponse
+from agent.toolkit.security.tls_options import TlsOptions
 from agent.toolkit.text import as_suffix
-from agent.toolkit.tls_options import TlsOptions
 
 T = TypeVar("T")
 

@@ -12,9 +12,9 @@ from actions.redis import programs
 from actions.redis.instance import RedisInstance
 from actions.redis.session import connected
 from actions.redis.snapshots import Snapshot, parse_check
-from agent.toolkit.program import Tail
+from agent.toolkit.security.tls import Tls
+from agent.toolkit.system.program import Tail
 from agent.toolkit.text import clean
-from agent.toolkit.tls import Tls
 
 COPY_TIMEOUT_S = 3600.0
 INFO_TIMEOUT_S = 30.0

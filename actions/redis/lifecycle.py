@@ -25,7 +25,7 @@ from actions.redis.instance import Address, RedisInstance
 from actions.redis.process import find_server, processes_of
 from actions.redis.replication import read_published_timeline
 from actions.redis.session import RedisRefused, RedisSession, connected
-from agent.toolkit.program import Credentials, credentials_of_user
+from agent.toolkit.system.program import Credentials, credentials_of_user
 from agent.toolkit.text import size_text
 
 KILL_BUDGET_S = 5.0

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from actions.instance_process import Process, all_pids, has_working_directory, identify_process
 from actions.redis.instance import Address, RedisInstance
-from agent.toolkit.redis_programs import SERVER_PROGRAMS
+from agent.toolkit.system.redis_programs import SERVER_PROGRAMS
 from agent.watchdog.process import hidden_pids, runs_as_owner, title_of
 from agent.watchdog.process_access import cannot_inspect, lists_all_processes
 

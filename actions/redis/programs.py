@@ -12,7 +12,7 @@ from actions.base import ActionError
 from actions.command import run_command
 from actions.ownership import set_path_owner
 from actions.redis.instance import RedisInstance
-from agent.toolkit.program import Credentials, Tail, credentials_of_user
+from agent.toolkit.system.program import Credentials, Tail, credentials_of_user
 from agent.toolkit.text import reason_of
 
 OUTPUT_BYTES = 1 << 16

@@ -22,8 +22,8 @@ from actions.redis.catalog import Catalog
 from actions.redis.instance import RedisInstance
 from actions.redis.snapshots import TAG, Entry, MissingData, Snapshot, parse_listing, parse_unreadable
 from agent.toolkit.files import open_nonblocking
-from agent.toolkit.masking import mask, remember, secrets_in_variables
-from agent.toolkit.program import Tail
+from agent.toolkit.security.masking import mask, remember, secrets_in_variables
+from agent.toolkit.system.program import Tail
 from agent.toolkit.text import clean, reason_of
 
 FILE_NAME = "dump.rdb"

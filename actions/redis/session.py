@@ -8,9 +8,9 @@ from contextlib import AsyncExitStack, asynccontextmanager
 
 from actions.base import ActionError
 from actions.redis.instance import Address
+from agent.toolkit.clients.redis_client import ErrorReply, InvalidReply, RedisClient, info_fields
+from agent.toolkit.clients.relay import ReplyTooLarge
 from agent.toolkit.connections import Streams, first_reachable, open_stream, reached_no_server
-from agent.toolkit.redis_client import ErrorReply, InvalidReply, RedisClient, info_fields
-from agent.toolkit.relay import ReplyTooLarge
 from agent.toolkit.resolver import addresses_of
 
 

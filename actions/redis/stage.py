@@ -19,7 +19,7 @@ from actions.redis.restic import FILE_NAME, Restic
 from actions.redis.session import RedisRefused, connected
 from actions.redis.snapshots import Snapshot
 from actions.relocation import delete, move
-from agent.toolkit.program import Tail
+from agent.toolkit.system.program import Tail
 from agent.toolkit.text import clean, size_text
 from agent.toolkit.waiting import cancel_and_wait
 

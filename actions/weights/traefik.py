@@ -21,7 +21,7 @@ from actions.proxies.traefik_api import Element, Service, TraefikApi
 from actions.weights.base import HEADER, POLL_S, ProxyState, Reading, WeightedProxy, WeightOptions, Weights, percentages, read_managed_file
 from actions.weights.traefik_metrics import parse_counters
 from agent.toolkit.option_types import AbsolutePath
-from agent.toolkit.tls_options import TlsOptions
+from agent.toolkit.security.tls_options import TlsOptions
 
 MAX_SERVICES = 10_000
 ServiceName = Annotated[str, Field(pattern=r"^[A-Za-z0-9_.-]+(@[a-z]+)?$")]

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 import aiohttp
 
 from actions.base import ActionError
-from agent.toolkit.http_session import fetch, open_session
+from agent.toolkit.clients.http_session import fetch, open_session
 
 MAX_BODY_BYTES = 64 * 1024
 

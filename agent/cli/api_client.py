@@ -22,10 +22,10 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 from agent.cli.defaults import TOKEN_VARIABLE
 from agent.cli.errors import NoAgentReachable, Refused
 from agent.configuration.address import host_and_port
-from agent.configuration.document import Tree, UnreadableDocument, read_document
+from agent.configuration.parsing.document import Tree, UnreadableDocument, read_document
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.secrets import read_secret
-from agent.toolkit.tls import Tls, TlsError
+from agent.toolkit.security.secrets import read_secret
+from agent.toolkit.security.tls import Tls, TlsError
 
 CONNECT_TIMEOUT_S = 2.0
 RESPONSE_TIMEOUT_S = 8.0

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Command:
-    """An entry of the command table. `module` is in agent.cli, and `summary` is the first line of the command's help."""
+    """An entry of the command table. `module` is in agent.cli.commands, and `summary` is the first line of the command's help."""
 
     name: str
     module: str

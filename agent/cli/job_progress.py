@@ -18,7 +18,7 @@ from agent.cli.operator_requests import operator_name, prompt
 from agent.cli.options import ClientOptions, Output, echo, echo_json, echo_stderr, require_known
 from agent.configuration.group_spec import nodes_sharing_coordinator
 from agent.configuration.model import Configuration
-from agent.configuration.traffic_references import proxy_nodes
+from agent.configuration.references.traffic_references import proxy_nodes
 from agent.reporting.job_status import JobOutcome, JobPlanStatus, JobStatus
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.instant import observer_elapsed_s

@@ -81,7 +81,7 @@ def _app(commands: tuple[Command, ...]) -> typer.Typer:
     app.callback()(_global_options)
     names = {command.module: command.name if command.has_subcommands else None for command in commands}
     for module, name in names.items():
-        app.add_typer(importlib.import_module(f"agent.cli.{module}").app, name=name)
+        app.add_typer(importlib.import_module(f"agent.cli.commands.{module}").app, name=name)
     return app
 
 

@@ -63,7 +63,7 @@ def prompt(question: str) -> str:
 
 def require_member(configuration: Configuration, group: str, node: str, option: str) -> None:
     """Raise UsageError, suggesting the closest name, unless the node is a member. The message begins with `option`."""
-    from agent.configuration.error_messages import did_you_mean  # noqa: PLC0415 - slow, and not always needed
+    from agent.configuration.parsing.error_messages import did_you_mean  # noqa: PLC0415 - slow, and not always needed
 
     members = configuration.groups[group].members
     if node not in members:

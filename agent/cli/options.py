@@ -217,7 +217,7 @@ def local_node(configuration: Configuration, node_option: str | None) -> str:
 def require_known(noun: str, name: str, known: Collection[str]) -> None:
     """Raise UsageError, suggesting the closest name, if `name` is not known. `noun` is "group", "gate", "channel" or the like."""
     if name not in known:
-        from agent.configuration.error_messages import did_you_mean  # noqa: PLC0415 - slow, and not needed for --help
+        from agent.configuration.parsing.error_messages import did_you_mean  # noqa: PLC0415 - slow, and not needed for --help
 
         raise UsageError(f"unknown {noun} {name}{did_you_mean(name, known)}; configured: {', '.join(sorted(known)) or 'none'}")
 
@@ -261,7 +261,7 @@ def console() -> Console:
 
     On a terminal, output is coloured and as wide as the terminal. In a pipe, it is plain and PIPE_COLUMNS wide.
     """
-    from agent.cli.safe_console import SafeConsole  # noqa: PLC0415 - slow; only for tables
+    from agent.cli.views.safe_console import SafeConsole  # noqa: PLC0415 - slow; only for tables
 
     width = None if sys.stdout.isatty() or "COLUMNS" in os.environ else PIPE_COLUMNS
     return SafeConsole(markup=False, emoji=False, highlight=False, width=width)

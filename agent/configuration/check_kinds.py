@@ -10,12 +10,12 @@ import functools
 from collections.abc import Iterator, Mapping
 
 from agent.configuration.check_labels import label_problems
-from agent.configuration.document import Path, Problem, SourceLocation
-from agent.configuration.error_messages import did_you_mean
 from agent.configuration.model import CheckEntry, Configuration
-from agent.configuration.objective import OBJECTIVE_EXPECTED, objective_ratio
+from agent.configuration.parsing.document import Path, Problem, SourceLocation
+from agent.configuration.parsing.error_messages import did_you_mean
+from agent.configuration.parsing.validation import Section, validate
 from agent.configuration.secrets import remember_secrets
-from agent.configuration.validation import Section, validate
+from agent.configuration.sections.objective import OBJECTIVE_EXPECTED, objective_ratio
 from agent.decision.severity import Severity
 from agent.toolkit.errors import ConfigurationError
 from checks.base import AnyCheck, CheckOptions, Level

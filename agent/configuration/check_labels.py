@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterator
 
-from agent.configuration.document import Path, Problem
+from agent.configuration.parsing.document import Path, Problem
 
 MAX_LABELS = 10
 MAX_VALUE_LENGTH = 200

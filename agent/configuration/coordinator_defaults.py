@@ -10,9 +10,9 @@ from __future__ import annotations
 import copy
 from collections.abc import Iterator, Mapping
 
-from agent.configuration.coordination import Cluster, Consul, Coordination
-from agent.configuration.document import Tree
-from agent.configuration.validation import Section, validate
+from agent.configuration.parsing.document import Tree
+from agent.configuration.parsing.validation import Section, validate
+from agent.configuration.sections.coordination import Cluster, Consul, Coordination
 
 Entry = dict[str, Tree]
 

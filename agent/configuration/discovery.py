@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from agent.configuration.document import Problem
 from agent.configuration.engine_section import merged_section
-from agent.configuration.instances import Discovery, Redis
 from agent.configuration.model import Configuration, Group
+from agent.configuration.parsing.document import Problem
+from agent.configuration.sections.instances import Discovery, Redis
 
 KEY = "discovery"
 SHARED_BY_A_PORT = ("listen", "user", "password", "password_file", "tls", "max_connections")

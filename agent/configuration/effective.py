@@ -6,12 +6,12 @@ from typing import cast
 
 from pydantic import BaseModel
 
-from agent.configuration.backup_references import POSTGRES_KEYS
-from agent.configuration.document import Tree
 from agent.configuration.engine_section import instance_of
 from agent.configuration.group_spec import coordinator_sites
 from agent.configuration.model import CheckEntry, Configuration, Defaults, Group, Member
-from agent.configuration.references import FAILOVER_KEYS, PREFERENCE_KEYS, STANDBY_KEYS
+from agent.configuration.parsing.document import Tree
+from agent.configuration.references.backup_references import POSTGRES_KEYS
+from agent.configuration.references.cross_validation import FAILOVER_KEYS, PREFERENCE_KEYS, STANDBY_KEYS
 from agent.configuration.secrets import masked
 
 ConfigTree = dict[str, Tree]

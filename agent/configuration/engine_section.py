@@ -6,10 +6,10 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import TypeVar
 
-from agent.configuration.document import Path, SourceLocation
-from agent.configuration.instances import INSTANCES, Instance, Postgres, Redis, Sentinel, Service
 from agent.configuration.model import Configuration, Group, Member
-from agent.configuration.validation import Section, Validated, validate
+from agent.configuration.parsing.document import Path, SourceLocation
+from agent.configuration.parsing.validation import Section, Validated, validate
+from agent.configuration.sections.instances import INSTANCES, Instance, Postgres, Redis, Sentinel, Service
 from agent.toolkit.errors import ConfigurationError
 
 InstanceT = TypeVar("InstanceT", bound=Instance)

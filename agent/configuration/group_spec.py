@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from agent.configuration.engine_section import instance_of
-from agent.configuration.error_messages import did_you_mean
 from agent.configuration.model import Configuration, Group
+from agent.configuration.parsing.error_messages import did_you_mean
 from agent.configuration.routing import hook_roles
 from agent.decision.group import FenceLayer, GroupSpec, Sites
 from agent.decision.lease import Terms

@@ -7,15 +7,15 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import cast
 
-from agent.configuration.document import Path as Place
-from agent.configuration.document import Tree, dotted_path
 from agent.configuration.effective import effective_configuration
 from agent.configuration.engine_section import instance_of
-from agent.configuration.instances import Postgres, Redis
 from agent.configuration.model import Configuration
+from agent.configuration.parsing.document import Path as Place
+from agent.configuration.parsing.document import Tree, dotted_path
+from agent.configuration.sections.instances import Postgres, Redis
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.files import open_regular
-from agent.toolkit.secrets import permission_warning
+from agent.toolkit.security.secrets import permission_warning
 
 SECRET_FILES = frozenset({"kubeconfig"})
 """Keys that name a file with secrets although they do not end in `_file`."""

@@ -15,16 +15,16 @@ from pathlib import Path
 
 from agent.configuration.check_kinds import with_default_levels
 from agent.configuration.coordinator_defaults import with_coordinator_defaults
-from agent.configuration.document import Document, Problem, Tree, UnreadableDocument, dotted_path, read_document
-from agent.configuration.document import Path as Place
 from agent.configuration.group_spec import coordinator_sites
 from agent.configuration.model import Configuration
-from agent.configuration.references import cross_validate
+from agent.configuration.parsing.document import Document, Problem, Tree, UnreadableDocument, dotted_path, read_document
+from agent.configuration.parsing.document import Path as Place
+from agent.configuration.parsing.validation import Section, validate
+from agent.configuration.references.cross_validation import cross_validate
 from agent.configuration.secrets import remember_secrets
 from agent.configuration.single_node import with_single_node_defaults
-from agent.configuration.validation import Section, validate
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.masking import remember, secrets_in_variables
+from agent.toolkit.security.masking import remember, secrets_in_variables
 
 MAX_FILE_BYTES = 1 << 20
 

@@ -23,24 +23,24 @@ from pydantic import (
 from actions.loading import Package
 from actions.vip.options import Vip
 from agent.configuration.address import host_and_port
-from agent.configuration.backups import Backups
-from agent.configuration.coordination import Coordination
-from agent.configuration.document import Tree
-from agent.configuration.drills import Drills, Objectives
-from agent.configuration.gates import Gate, Ha
-from agent.configuration.maintenance import MaintenanceWindow
-from agent.configuration.notifications import Channel
-from agent.configuration.objective import OBJECTIVE_SCHEMA
-from agent.configuration.preconditions import Preconditions
-from agent.configuration.remediations import Alerts, Remediation
+from agent.configuration.parsing.document import Tree
 from agent.configuration.routing_kinds import Dns, with_kinds
 from agent.configuration.section import Name, Section
-from agent.configuration.traffic import Split
+from agent.configuration.sections.backups import Backups
+from agent.configuration.sections.coordination import Coordination
+from agent.configuration.sections.drills import Drills, Objectives
+from agent.configuration.sections.gates import Gate, Ha
+from agent.configuration.sections.maintenance import MaintenanceWindow
+from agent.configuration.sections.notifications import Channel
+from agent.configuration.sections.objective import OBJECTIVE_SCHEMA
+from agent.configuration.sections.preconditions import Preconditions
+from agent.configuration.sections.remediations import Alerts, Remediation
+from agent.configuration.sections.traffic import Split
 from agent.decision.group import Candidacy, Durability, FenceLayer, OnCrash, SyncStandby
 from agent.decision.severity import Severity
-from agent.toolkit.masking import MASK
 from agent.toolkit.option_types import AbsolutePath, Duration, DurationOrNever, Size
-from agent.toolkit.tls_options import TlsOptions
+from agent.toolkit.security.masking import MASK
+from agent.toolkit.security.tls_options import TlsOptions
 from checks.base import CheckOptions, Level
 from checks.network import parse_host, validated_by
 

@@ -12,12 +12,12 @@ from pathlib import Path
 from actions.base import ActionError
 from actions.http_exchange import load_headers
 from agent.configuration.model import Configuration
-from agent.configuration.notification_references import is_webhook_url
-from agent.configuration.notifications import Webhook
+from agent.configuration.references.notification_references import is_webhook_url
+from agent.configuration.sections.notifications import Webhook
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.extras import install_command
-from agent.toolkit.masking import remember, secrets_in_url
-from agent.toolkit.secrets import permission_warning, read_small_file
+from agent.toolkit.security.masking import remember, secrets_in_url
+from agent.toolkit.security.secrets import permission_warning, read_small_file
 
 MAX_FILE_BYTES = 65536
 MAX_URLS = 100

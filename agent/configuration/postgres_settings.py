@@ -10,9 +10,9 @@ from ipaddress import ip_address
 
 from actions.postgres.minimum_settings import MINIMUM_SETTING_LABELS
 from agent.configuration.address import is_ip_address, is_local_only
-from agent.configuration.document import Path, Problem
-from agent.configuration.instances import Postgres
 from agent.configuration.model import Group
+from agent.configuration.parsing.document import Path, Problem
+from agent.configuration.sections.instances import Postgres
 
 RELOADABLE_KEYS = ("parameters", "pg_hba", "durability_exceptions")
 COMMIT_SETTING = "synchronous_commit"

@@ -5,9 +5,9 @@ from __future__ import annotations
 import ssl
 from dataclasses import replace
 
-from agent.configuration.instances import Redis
+from agent.configuration.sections.instances import Redis
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.tls import TlsError
+from agent.toolkit.security.tls import TlsError
 
 
 def redis_context(instance: Redis) -> ssl.SSLContext | None:

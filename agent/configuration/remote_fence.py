@@ -10,9 +10,9 @@ import re
 from collections.abc import Iterator
 
 from agent.configuration.address import docker_address
-from agent.configuration.document import Path, Problem
-from agent.configuration.error_messages import did_you_mean
 from agent.configuration.model import Configuration, Group, RemoteFence
+from agent.configuration.parsing.document import Path, Problem
+from agent.configuration.parsing.error_messages import did_you_mean
 
 PLACEHOLDERS = ("{node}", "{address}", "{epoch}")
 _BRACED = re.compile(r"\{[A-Za-z_]+\}")

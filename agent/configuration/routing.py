@@ -12,9 +12,9 @@ from typing import NamedTuple
 from actions.dns.options import APEX, DnsOptions, ZonedOptions
 from actions.vip.options import CloudVipOptions, GatewayOptions, HetznerOptions, KeepalivedVipOptions, NetlinkVipOptions, Vip
 from agent.configuration.address import host_and_port, is_ip_address
-from agent.configuration.document import Path, Problem
-from agent.configuration.error_messages import did_you_mean
 from agent.configuration.model import Configuration, FollowsLeaderEntry, Group, Hook
+from agent.configuration.parsing.document import Path, Problem
+from agent.configuration.parsing.error_messages import did_you_mean
 from agent.decision.command import HookRole
 
 MAX_VIPS = 16

@@ -17,8 +17,8 @@ from pydantic import BaseModel
 from pydantic.json_schema import GenerateJsonSchema, JsonSchemaValue
 from pydantic_core import core_schema
 
-from agent.configuration.instances import INSTANCES
 from agent.configuration.model import Configuration
+from agent.configuration.sections.instances import INSTANCES
 from agent.toolkit.units import DURATION_PATTERN, SIZE_PATTERN, format_duration, format_size
 from checks.base import AnyCheck
 from checks.loading import KindUnavailable, known_kinds, load_kind

@@ -8,12 +8,12 @@ from typing import TypeVar
 
 from pydantic import BaseModel, SecretStr
 
-from agent.configuration.document import Document, Tree, dotted_path
-from agent.configuration.instances import Login
 from agent.configuration.model import CheckEntry
-from agent.toolkit import masking
-from agent.toolkit.masking import MASK, is_secret_key, mask
-from agent.toolkit.secrets import current_secret
+from agent.configuration.parsing.document import Document, Tree, dotted_path
+from agent.configuration.sections.instances import Login
+from agent.toolkit.security import masking
+from agent.toolkit.security.masking import MASK, is_secret_key, mask
+from agent.toolkit.security.secrets import current_secret
 
 T = TypeVar("T")
 _NAME_KEYS = frozenset({"user", "database", "host", "master"})

@@ -6,7 +6,7 @@ from typing import Annotated
 
 from pydantic import BaseModel, ConfigDict, Field, PlainSerializer, SecretStr
 
-from agent.toolkit.masking import MASK
+from agent.toolkit.security.masking import MASK
 
 
 def _mask(_secret: SecretStr) -> str:

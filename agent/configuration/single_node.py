@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from agent.configuration.document import Tree
 from agent.configuration.model import Configuration
+from agent.configuration.parsing.document import Tree
 
 NODE = "local"
 

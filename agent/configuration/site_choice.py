@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from agent.configuration.error_messages import did_you_mean
 from agent.configuration.model import Configuration
+from agent.configuration.parsing.error_messages import did_you_mean
 from agent.toolkit.errors import UsageError
 
 

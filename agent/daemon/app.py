@@ -42,14 +42,14 @@ from agent.decision.event_kind import EventKind
 from agent.reporting.events import EventLog
 from agent.reporting.log_setup import configure_logging
 from agent.reporting.metrics import Metrics
-from agent.toolkit import sd_notify
 from agent.toolkit.background_import import import_in_thread
-from agent.toolkit.capabilities import ALL_CAPABILITIES, clear_ambient, inherited_by_children
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.machine import boot_id
-from agent.toolkit.masked_output import masked_output
-from agent.toolkit.memory import release_free_memory, use_single_arena
+from agent.toolkit.security.masked_output import masked_output
+from agent.toolkit.system import sd_notify
+from agent.toolkit.system.capabilities import ALL_CAPABILITIES, clear_ambient, inherited_by_children
+from agent.toolkit.system.machine import boot_id
+from agent.toolkit.system.memory import release_free_memory, use_single_arena
 from checks.loading import is_plugin
 
 if TYPE_CHECKING:

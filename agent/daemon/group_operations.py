@@ -8,7 +8,7 @@ from dataclasses import replace
 from itertools import chain
 from typing import TYPE_CHECKING
 
-from agent.configuration.remediations import ALL
+from agent.configuration.sections.remediations import ALL
 from agent.coordination import orders
 from agent.coordination.coordinator import Coordinator
 from agent.coordination.history import HistoryEntry, read_history

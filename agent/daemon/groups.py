@@ -44,8 +44,8 @@ from agent.routing.vips import Vips
 from agent.toolkit.errors import WatchdogError
 from agent.toolkit.files import StorageError
 from agent.toolkit.instant import Instant, has_passed, remaining_s
-from agent.toolkit.machine import boot_id, machine_id
 from agent.toolkit.resolver import is_address
+from agent.toolkit.system.machine import boot_id, machine_id
 
 if TYPE_CHECKING:
     from agent.engines.sentinel.loop import SentinelLoop

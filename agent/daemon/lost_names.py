@@ -13,8 +13,8 @@ from collections.abc import Mapping
 
 from agent.configuration.address import host_and_port
 from agent.configuration.engine_section import instance_of
-from agent.configuration.instances import Service
 from agent.configuration.model import Configuration
+from agent.configuration.sections.instances import Service
 from agent.decision.election.quorum import is_fresh
 from agent.engines.contract import KeepsConnections, LeaderProbe
 from agent.group.runtime_state import GroupRuntimeState

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from agent.toolkit import sd_notify
+from agent.toolkit.system import sd_notify
 
 if TYPE_CHECKING:
     from agent.group.loop import GroupLoop

@@ -38,7 +38,7 @@ from agent.remediation.remediations import Remediations
 from agent.reporting.metrics import CheckKey
 from agent.toolkit.background_import import import_in_thread
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.open_files import raise_open_files_limit
+from agent.toolkit.system.open_files import raise_open_files_limit
 from agent.traffic.context import TrafficContext
 from agent.traffic.service import Traffic
 from agent.web.access import Access

@@ -12,7 +12,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from agent.toolkit.program import Credentials
+from agent.toolkit.system.program import Credentials
 
 TIMEOUT_S = 60.0
 

@@ -9,8 +9,8 @@ from collections.abc import Callable, Mapping
 import aiohttp
 
 from agent.reporting.status import GroupStatus, Role, StatusDocument, StatusUnreadable, from_json
+from agent.toolkit.clients.http_session import open_session
 from agent.toolkit.errors import QuorateError
-from agent.toolkit.http_session import open_session
 
 POLL_S = 0.1
 REQUEST_TIMEOUT_S = 1.0

@@ -28,11 +28,11 @@ from typing import Any
 from actions.instance_process import all_pids, is_exiting
 from actions.ownership import set_path_owner
 from actions.postgres.passwords import scram_verifier
-from agent.toolkit.capabilities import CAP_CHOWN, CAP_DAC_OVERRIDE, is_effective
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import QuorateError
 from agent.toolkit.instant import has_passed
-from agent.toolkit.program import credentials_of_user
+from agent.toolkit.system.capabilities import CAP_CHOWN, CAP_DAC_OVERRIDE, is_effective
+from agent.toolkit.system.program import credentials_of_user
 from agent.watchdog.process_access import NoProcessAccess, inspect, require_access
 
 OS_USER: str | None = "nobody" if os.geteuid() == 0 else None

@@ -14,7 +14,7 @@ from enum import StrEnum
 
 import aiohttp
 
-from agent.toolkit.http_session import open_session
+from agent.toolkit.clients.http_session import open_session
 
 
 class Step(StrEnum):

@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import Protocol, runtime_checkable
 
 from actions.base import Guard
-from agent.configuration.document import Problem
 from agent.configuration.model import Configuration
+from agent.configuration.parsing.document import Problem
 from agent.decision.command import RejoinMode
 from agent.decision.lease import LeaseRecord, Position, Promotion
 from agent.decision.preconditions import LoginFailure

@@ -9,8 +9,8 @@ from typing import TypeVar
 
 from actions.base import ActionError
 from actions.instance import Login
-from agent.configuration.instances import Login as LoginSection
 from agent.configuration.secrets import read_login
+from agent.configuration.sections.instances import Login as LoginSection
 
 UpstreamT = TypeVar("UpstreamT")
 

@@ -44,8 +44,8 @@ from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, QuorateError, WatchdogError
 from agent.toolkit.files import StorageError
 from agent.toolkit.instant import Instant, has_passed, observer_elapsed_s, remaining_s
-from agent.toolkit.process_watch import ProcessWatch, Watch, process_start_time
 from agent.toolkit.repeated_warning import RepeatedWarning
+from agent.toolkit.system.process_watch import ProcessWatch, Watch, process_start_time
 from agent.toolkit.waiting import cancel_and_wait, wait_for_event
 
 log = structlog.get_logger()

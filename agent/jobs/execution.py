@@ -24,8 +24,8 @@ from agent.reporting.job_status import JobOutcome
 from agent.toolkit.codec import CodecError, from_json, to_json
 from agent.toolkit.errors import CoordinationError, QuorateError
 from agent.toolkit.instant import Instant, holder_elapsed_s, observer_elapsed_s
-from agent.toolkit.masking import mask
-from agent.toolkit.program import SUPERVISOR
+from agent.toolkit.security.masking import mask
+from agent.toolkit.system.program import SUPERVISOR
 from agent.toolkit.text import clean
 from agent.toolkit.units import format_elapsed
 from agent.toolkit.waiting import cancel_and_wait, wait_for_event

@@ -18,7 +18,7 @@ import structlog
 
 from agent.toolkit.codec import CodecError, dumps, loads
 from agent.toolkit.files import make_private_dir, replace_file
-from agent.toolkit.processes import ProcessIdentity, current_process, has_exited, process_identity
+from agent.toolkit.system.processes import ProcessIdentity, current_process, has_exited, process_identity
 
 log = structlog.get_logger()
 

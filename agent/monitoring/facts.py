@@ -9,7 +9,7 @@ from itertools import islice
 
 from pydantic_core import to_jsonable_python
 
-from agent.toolkit.masking import mask
+from agent.toolkit.security.masking import mask
 from checks.base import Facts, Status
 
 MAX_FACTS = 60

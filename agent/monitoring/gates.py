@@ -11,11 +11,11 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 import agent
-from agent.configuration.gate_references import all_needs, check_of, gate_specs
-from agent.configuration.gates import Ha
 from agent.configuration.group_spec import nodes_sharing_coordinator
 from agent.configuration.model import Configuration
-from agent.configuration.remediation_references import checks_used_by_remediations
+from agent.configuration.references.gate_references import all_needs, check_of, gate_specs
+from agent.configuration.references.remediation_references import checks_used_by_remediations
+from agent.configuration.sections.gates import Ha
 from agent.coordination.coordinator import Coordinator
 from agent.coordination.health_report import (
     MAX_MESSAGE_LENGTH,

@@ -10,8 +10,8 @@ from itertools import islice
 from pathlib import Path
 
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.masking import is_secret_key, mask
-from agent.toolkit.secrets import current_secret
+from agent.toolkit.security.masking import is_secret_key, mask
+from agent.toolkit.security.secrets import current_secret
 from agent.toolkit.waiting import wait_for_future
 from checks.base import AnyCheck, Result, RunLog, Status
 from checks.findings import Cause, alert_only

@@ -6,9 +6,9 @@ import asyncio
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
-from agent.configuration.error_messages import did_you_mean
-from agent.configuration.maintenance import MaintenanceWindow
 from agent.configuration.model import Configuration
+from agent.configuration.parsing.error_messages import did_you_mean
+from agent.configuration.sections.maintenance import MaintenanceWindow
 from agent.coordination.coordinator import Committed, Coordinator, Snapshot
 from agent.coordination.silences import KEY, StoredSilence, parse_silences, write_operation
 from agent.coordination.watch import Then, watch

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
-from agent.configuration.notifications import Channel
+from agent.configuration.sections.notifications import Channel
 from agent.coordination.coordinator import Committed, Coordinator
 from agent.decision.event_kind import ConditionKind, EventKind
 from agent.notifications.conditions import AlertCondition, event_notice, is_wanted, reaches, withdrawn_conditions

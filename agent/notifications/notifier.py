@@ -16,7 +16,7 @@ import structlog
 from agent.configuration.address import host_and_port, is_local_only
 from agent.configuration.check_labels import labels_of
 from agent.configuration.model import Configuration
-from agent.configuration.notifications import Channel
+from agent.configuration.sections.notifications import Channel
 from agent.coordination.coordinator import Coordinator, Snapshot
 from agent.coordination.watch import Then, watch
 from agent.monitoring.gates import GateKeeper

@@ -19,14 +19,14 @@ from actions.base import ActionError
 from actions.command import inherited_environment
 from actions.http_exchange import Request, exchange, load_headers
 from agent.configuration.notification_files import read_apprise_urls, read_webhook_url
-from agent.configuration.notifications import Channel, Webhook
+from agent.configuration.sections.notifications import Channel, Webhook
 from agent.notifications.notices import Message, text_of, title_of, webhook_body
+from agent.toolkit.clients.http_response import SUCCESS_STATUSES
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.extras import install_command
-from agent.toolkit.http_response import SUCCESS_STATUSES
-from agent.toolkit.linux import memory_file
-from agent.toolkit.masking import mask, secrets_in_url
-from agent.toolkit.program import Tail, run_to_end
+from agent.toolkit.security.masking import mask, secrets_in_url
+from agent.toolkit.system.linux import memory_file
+from agent.toolkit.system.program import Tail, run_to_end
 from agent.toolkit.text import as_suffix
 
 WEBHOOK_TIMEOUT_S = 10.0

@@ -10,8 +10,8 @@ from pathlib import Path
 
 from agent.decision.severity import Severity
 from agent.preconditions.definition import Context, Observation, failed, passed, unknown
-from agent.toolkit.certificates import Certificate, parse_certificate, read_certificates
-from agent.toolkit.tls import Tls, TlsError
+from agent.toolkit.security.certificates import Certificate, parse_certificate, read_certificates
+from agent.toolkit.security.tls import Tls, TlsError
 
 DAY_S = 86400.0
 WARNING_S = 14 * DAY_S

@@ -9,8 +9,8 @@ from typing import TypeVar
 from urllib.parse import urlsplit
 
 from agent.configuration.address import is_local_only
-from agent.configuration.coordination import Cluster
 from agent.configuration.group_spec import coordinator_sites
+from agent.configuration.sections.coordination import Cluster
 from agent.coordination.cluster.coordinator import ClusterCoordinator, Voter
 from agent.coordination.measured import MeasuredCoordinator
 from agent.coordination.permissions import check_permissions

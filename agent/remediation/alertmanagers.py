@@ -13,9 +13,9 @@ from dataclasses import dataclass
 from urllib.parse import urlencode
 
 from actions.base import ActionError
-from agent.configuration.remediations import Alerts
+from agent.configuration.sections.remediations import Alerts
 from agent.policies.matchers import Matcher
-from agent.toolkit.http_response import BODY_LIMIT_BYTES
+from agent.toolkit.clients.http_response import BODY_LIMIT_BYTES
 from agent.toolkit.text import size_text
 
 TIMEOUT_S = 3.0

@@ -16,7 +16,7 @@ from itertools import islice
 from types import FrameType
 
 from agent.configuration.model import Configuration
-from agent.configuration.remediation_references import node_aliases, remediation_specs
+from agent.configuration.references.remediation_references import node_aliases, remediation_specs
 from agent.coordination.coordinator import Committed, Coordinator
 from agent.coordination.remediation_runs import KEY_PREFIX, StoredRun, parse_runs, run_to_open, write_operation
 from agent.decision.event_kind import EventKind

@@ -17,8 +17,8 @@ import structlog
 
 from actions.base import ActionError
 from agent.configuration.model import Configuration, Group
-from agent.configuration.remediation_references import action_of, limits_of, node_aliases, remediation_specs, step_kind
-from agent.configuration.remediations import AGENT, ALL, Alerts, Remediation, Step
+from agent.configuration.references.remediation_references import action_of, limits_of, node_aliases, remediation_specs, step_kind
+from agent.configuration.sections.remediations import AGENT, ALL, Alerts, Remediation, Step
 from agent.coordination.coordinator import Committed, Coordinator, Snapshot
 from agent.coordination.health_report import ReportedCheck
 from agent.coordination.remediation_runs import (

@@ -11,8 +11,8 @@ from actions.base import ActionError
 from actions.command import inherited_environment, run_checked
 from actions.docker_engine import DockerEngine
 from actions.http_exchange import Request, send
-from agent.configuration.remediations import Call, Restart, Step
-from agent.toolkit.docker_client import ContainerState
+from agent.configuration.sections.remediations import Call, Restart, Step
+from agent.toolkit.clients.docker_client import ContainerState
 
 RESTART_TIMEOUT_S = 60.0
 """Time allowed for a systemd unit to restart and report that it is running."""

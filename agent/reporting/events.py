@@ -16,7 +16,7 @@ from typing import Protocol, Self
 from agent.decision.event_kind import EventKind
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import QuorateError
-from agent.toolkit.masking import mask
+from agent.toolkit.security.masking import mask
 
 MAX_EVENTS = 1000
 """The number of events that are kept in memory."""

@@ -19,7 +19,7 @@ from typing import Any
 
 import structlog
 
-from agent.toolkit.masking import MASK, is_secret_key, mask
+from agent.toolkit.security.masking import MASK, is_secret_key, mask
 
 LEVEL_VARIABLE = "QUORATE_LOG_LEVEL"
 LEVELS = {"debug": logging.DEBUG, "info": logging.INFO}

@@ -9,8 +9,8 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from agent.configuration.document import Tree, UnreadableDocument, read_document, read_foreign_document
 from agent.configuration.loader import format_problems, read_text
+from agent.configuration.parsing.document import Tree, UnreadableDocument, read_document, read_foreign_document
 from agent.setup import catalogue, coordinator, defaults, detect_postgres, neighbours, sources
 from agent.setup.coordinator import CoordinatorOptions
 from agent.setup.detect_redis import RunningRedis, read_redis, running_redis

@@ -10,7 +10,7 @@ from agent.setup.draft import Draft
 from agent.setup.import_result import SECRETS_DIR, Keys, Remark
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.hosts import with_port
-from agent.toolkit.secrets import read_secret
+from agent.toolkit.security.secrets import read_secret
 
 SOCKET_DIRS = ("/run/postgresql", "/tmp")  # noqa: S108 - where Debian's and Postgres' own builds have their socket
 LOGINS = {"monitor": "quorate", "replication": "replicator", "rewind": "quorate_rewind"}

@@ -18,7 +18,7 @@ from agent.configuration.loader import read_text
 from agent.setup import sentinel
 from agent.setup.detect_postgres import QUERY_TIMEOUT_S, ServerUnavailable, local_address_towards
 from agent.setup.import_result import ImportResult, Keys, ThisHost
-from agent.toolkit.redis_client import info_subfields
+from agent.toolkit.clients.redis_client import info_subfields
 from agent.watchdog.process import is_hidden, title_of
 from agent.watchdog.process_access import inspect
 

@@ -17,8 +17,8 @@ from actions.postgres.commands import run
 from actions.postgres.instance import PostgresInstance
 from actions.postgres.misplaced_data import is_cluster, refuse_nearby_cluster
 from agent.configuration.engine_section import postgres_of
-from agent.configuration.instances import Postgres
 from agent.configuration.model import Configuration, Group
+from agent.configuration.sections.instances import Postgres
 from agent.coordination.coordinator import Coordinator
 from agent.coordination.values import ConsentValue, decode
 from agent.daemon.wiring import open_coordinator
@@ -30,7 +30,7 @@ from agent.setup import postgres_roles
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import CoordinationError, QuorateError, UsageError
 from agent.toolkit.files import sync_directory
-from agent.toolkit.mounts import missing_mount
+from agent.toolkit.system.mounts import missing_mount
 from agent.watchdog.process import kill_tree
 
 TIMEOUT_S = 300

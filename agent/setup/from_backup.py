@@ -32,7 +32,7 @@ from agent.setup.stanza_takeover import Takeover
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import CoordinationError, QuorateError, UsageError
 from agent.toolkit.instant import observer_elapsed_s
-from agent.toolkit.mounts import missing_mount
+from agent.toolkit.system.mounts import missing_mount
 from agent.toolkit.time_text import format_time
 
 PROGRESS_INTERVAL_S = 2.0

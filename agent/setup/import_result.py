@@ -15,12 +15,12 @@ from typing import TypeAlias
 
 from agent.configuration.address import is_ip_address
 from agent.configuration.model import Group, Quorum
-from agent.configuration.references import MIN_TTL_S
+from agent.configuration.references.cross_validation import MIN_TTL_S
 from agent.setup.placeholders import REFERENCE, is_password_placeholder, resolve_placeholders
 from agent.setup.settings import Settings
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.hosts import is_host
-from agent.toolkit.secrets import MAX_SECRET_BYTES
+from agent.toolkit.security.secrets import MAX_SECRET_BYTES
 from agent.toolkit.text import clean
 from agent.toolkit.units import format_duration
 

@@ -8,8 +8,8 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from agent.configuration.document import UnreadableDocument, read_foreign_document
 from agent.configuration.loader import parse, read_text
+from agent.configuration.parsing.document import UnreadableDocument, read_foreign_document
 from agent.configuration.secrets import secrets_in
 from agent.setup.atomic_files import write_atomically
 from agent.toolkit.errors import ConfigurationError

@@ -5,7 +5,7 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Mapping
 
-from agent.configuration.document import Tree
+from agent.configuration.parsing.document import Tree
 from agent.setup import patroni_cluster, patroni_coordinator
 from agent.setup.import_result import WILDCARDS, ImportResult, ThisHost, host_and_port, to_name
 from agent.setup.postgres_safety import POSTGRES_PORT, TLS_PARAMETERS, put_tls

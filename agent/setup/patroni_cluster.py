@@ -11,8 +11,8 @@ import re
 from collections.abc import Collection, Mapping
 from pathlib import Path
 
-from agent.configuration.document import UnreadableDocument, read_foreign_document
 from agent.configuration.loader import read_text
+from agent.configuration.parsing.document import UnreadableDocument, read_foreign_document
 from agent.configuration.postgres_settings import parameter_refusal
 from agent.setup.import_result import NOT_IMPORTED, ImportResult, Keys, Value
 from agent.setup.postgres_safety import PAUSE_HINT, put_synchronous

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import re
 
-from agent.configuration.document import expand
+from agent.configuration.parsing.document import expand
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.text import clean
 from agent.toolkit.tokens import without_comment

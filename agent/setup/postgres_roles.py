@@ -18,7 +18,7 @@ from agent.setup.atomic_files import write_atomically
 from agent.setup.detect_postgres import QUERY_TIMEOUT_S, ServerUnavailable
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.hosts import as_network
-from agent.toolkit.secrets import read_secret
+from agent.toolkit.security.secrets import read_secret
 
 BEGIN = "# quorate init: begin"
 END = "# quorate init: end"

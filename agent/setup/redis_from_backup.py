@@ -25,7 +25,7 @@ from agent.setup.first_postgres import poll_coordinator
 from agent.setup.from_backup import Request, next_step_hint, progress_reporter, restore_lock
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import QuorateError, UsageError
-from agent.toolkit.mounts import missing_mount
+from agent.toolkit.system.mounts import missing_mount
 from agent.toolkit.text import pluralise
 
 QUERY_TIMEOUT_S = 3.0

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterator, Mapping
 
-from agent.configuration.document import Tree
+from agent.configuration.parsing.document import Tree
 from agent.setup.placeholders import resolve_placeholders
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.text import clean

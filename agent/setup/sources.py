@@ -7,8 +7,8 @@ from collections.abc import Iterator, Mapping
 from functools import partial
 from pathlib import Path
 
-from agent.configuration.document import Tree, UnreadableDocument, read_foreign_document
 from agent.configuration.loader import read_text
+from agent.configuration.parsing.document import Tree, UnreadableDocument, read_foreign_document
 from agent.setup import container_variables, keepalived, patroni, repmgr, sentinel, variables
 from agent.setup.import_result import ImportResult, ThisHost
 from agent.setup.placeholders import PLACEHOLDER, refuse_template

@@ -8,12 +8,12 @@ import re
 from collections import ChainMap
 from collections.abc import Iterator, Mapping
 
-from agent.configuration.document import Tree, expand
+from agent.configuration.parsing.document import Tree, expand
 from agent.setup.import_result import ImportResult
 from agent.setup.placeholders import MAX_VALUE_LENGTH, REFERENCE, refuse_template
 from agent.setup.settings import Settings
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.masking import is_secret_key
+from agent.toolkit.security.masking import is_secret_key
 
 ASSIGNMENT = re.compile(r"^[^\S\n]*+(?:export[^\S\n]++)?([A-Za-z_]\w*+)[^\S\n]*+=", re.MULTILINE | re.IGNORECASE)
 _QUOTED = re.compile(r"""[^\S\n]*+(?:'([^']*+)'|"((?:\\.|[^"\\])*+)")[^\S\n]*+(?:#[^\n]*+)?(?:\n|\Z)""", re.DOTALL)

@@ -16,7 +16,7 @@ QuorateError
 
 from __future__ import annotations
 
-from agent.toolkit.masking import mask
+from agent.toolkit.security.masking import mask
 
 
 class QuorateError(Exception):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import re
 
-from agent.toolkit.masking import mask
+from agent.toolkit.security.masking import mask
 
 MAX_LINE_LENGTH = 200
 _CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")

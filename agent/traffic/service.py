@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from agent.configuration.group_spec import nodes_sharing_coordinator
 from agent.configuration.model import Configuration
-from agent.configuration.traffic_references import proxy_nodes
+from agent.configuration.references.traffic_references import proxy_nodes
 from agent.coordination.coordinator import Snapshot
 from agent.coordination.job_marker import TRAFFIC_PREFIX
 from agent.coordination.watch import Then, watch

@@ -12,9 +12,9 @@ from typing import Self
 import structlog
 
 from actions.loading import Package, load_kind
-from agent.configuration.gate_references import needs_of
 from agent.configuration.model import Configuration
-from agent.configuration.traffic_references import cloudspace_check, proxy_nodes
+from agent.configuration.references.gate_references import needs_of
+from agent.configuration.references.traffic_references import cloudspace_check, proxy_nodes
 from agent.coordination.coordinator import Snapshot
 from agent.coordination.traffic import ProxyReport, SplitKeys, SplitStore, parse_split_keys
 from agent.decision.event_kind import EventKind

@@ -12,8 +12,8 @@ from aiohttp import web
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 from pydantic_core import from_json, to_json
 
-from agent.configuration.document import dotted_path
-from agent.configuration.validation import Section, validate
+from agent.configuration.parsing.document import dotted_path
+from agent.configuration.parsing.validation import Section, validate
 from agent.decision.view import IntentKind
 from agent.reporting.events import Event, EventLog, Listener, TooManyListeners
 from agent.reporting.exposition import content_type_for, render

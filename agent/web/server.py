@@ -21,8 +21,8 @@ from agent.configuration.address import is_local_only
 from agent.configuration.model import ApiTls
 from agent.reporting.metrics import Metrics
 from agent.toolkit.errors import CoordinationError, CoordinationRefused, QuorateError, RequestRefused
+from agent.toolkit.security.tls import server_context
 from agent.toolkit.text import size_text
-from agent.toolkit.tls import server_context
 from agent.web import alerts, api, gates, heartbeats, jobs, orders, page, patroni_routes, probes, silences, traffic, uptime
 from agent.web.access import Access, AccessLevel
 from agent.web.connections import Connection

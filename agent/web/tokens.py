@@ -21,12 +21,12 @@ from typing import Annotated
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field
 
-from agent.configuration.document import Problem, UnreadableDocument, dotted_path, read_document
-from agent.configuration.validation import Section, validate
+from agent.configuration.parsing.document import Problem, UnreadableDocument, dotted_path, read_document
+from agent.configuration.parsing.validation import Section, validate
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.masking import remember
 from agent.toolkit.reloading_files import ReloadingFile
-from agent.toolkit.secrets import read_private_file
+from agent.toolkit.security.masking import remember
+from agent.toolkit.security.secrets import read_private_file
 
 MAX_FILE_BYTES = 1 << 20
 MIN_TOKEN_LENGTH = 16

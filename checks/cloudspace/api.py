@@ -14,7 +14,7 @@ from urllib.parse import urlencode
 
 from pydantic import TypeAdapter
 
-from agent.toolkit.http_response import BODY_LIMIT_BYTES, HttpResponse
+from agent.toolkit.clients.http_response import BODY_LIMIT_BYTES, HttpResponse
 from checks.cloudspace.api_objects import ObjectList
 from checks.cloudspace.credentials import Credentials
 from checks.http_client import HttpSession, parse_json, server_time_of

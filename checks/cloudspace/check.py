@@ -15,10 +15,10 @@ from typing import Annotated, ClassVar, Self
 
 from pydantic import Field, SecretStr, model_validator
 
-from agent.toolkit.kubernetes import Access, in_cluster
+from agent.toolkit.clients.kubernetes import Access, in_cluster
 from agent.toolkit.option_types import Duration
 from agent.toolkit.reloading_files import ReloadingFile
-from agent.toolkit.tls import Tls
+from agent.toolkit.security.tls import Tls
 from checks.base import Check, CheckOptions, Level, Measurement, Result, RunLog, Unit
 from checks.cloudspace.cluster import ClusterClient, PollSettings, Snapshot
 from checks.cloudspace.credentials import ClusterAuth

@@ -19,11 +19,11 @@ from pathlib import Path
 from pydantic import Field, SecretStr, TypeAdapter, ValidationError
 from pydantic.dataclasses import dataclass as parsed
 
-from agent.toolkit.certificates import certificates_in
+from agent.toolkit.clients.kubernetes import Access, CredentialCommand, claim_of
 from agent.toolkit.files import open_regular
-from agent.toolkit.kubernetes import Access, CredentialCommand, claim_of
-from agent.toolkit.masking import remember
-from agent.toolkit.tls import Pem
+from agent.toolkit.security.certificates import certificates_in
+from agent.toolkit.security.masking import remember
+from agent.toolkit.security.tls import Pem
 from checks.command import output_of
 from checks.http_client import HttpClient, HttpSession
 from checks.network import ProbeFailed, Progress, Reason

@@ -17,11 +17,11 @@ from urllib.parse import quote
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, JsonValue, SecretStr, ValidationError
 from yarl import URL
 
+from agent.toolkit.clients.kubernetes import Access, CredentialCommand
 from agent.toolkit.files import open_regular
 from agent.toolkit.hosts import is_host
-from agent.toolkit.kubernetes import Access, CredentialCommand
+from agent.toolkit.security.tls import Pem, Tls
 from agent.toolkit.text import clean
-from agent.toolkit.tls import Pem, Tls
 from checks.cloudspace.kubeconfig_yaml import InvalidKubeconfigError, load_document
 from checks.network import ProbeFailed, Reason, join_some
 

@@ -14,9 +14,9 @@ from typing import ClassVar, Literal, Self
 from pydantic import Field, SecretStr, TypeAdapter, ValidationError, model_validator
 from pydantic.dataclasses import dataclass as parsed
 
+from agent.toolkit.clients.http_response import HttpResponse
 from agent.toolkit.files import open_regular
-from agent.toolkit.http_response import HttpResponse
-from agent.toolkit.masking import remember
+from agent.toolkit.security.masking import remember
 from agent.toolkit.text import clean
 from checks.cloudspace.api_objects import Metadata, ObjectList
 from checks.cloudspace.facts import Leaving, ProviderFacts, ProviderPool

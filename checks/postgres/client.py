@@ -24,8 +24,8 @@ from psycopg.errors import error_from_result
 from psycopg.pq.abc import PGconn, PGresult
 from pydantic import SecretStr
 
+from agent.toolkit.clients.postgres_queries import shut_down_socket
 from agent.toolkit.connections import first_reachable
-from agent.toolkit.postgres_queries import shut_down_socket
 from agent.toolkit.resolver import is_address
 from agent.toolkit.text import clean
 from checks.base import RunLog

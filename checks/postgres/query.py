@@ -9,7 +9,7 @@ from typing import Any
 
 import psycopg
 
-from agent.toolkit.postgres_queries import run_bounded
+from agent.toolkit.clients.postgres_queries import run_bounded
 from agent.toolkit.text import clean
 from checks.base import Measurement, Unit
 from checks.findings import Cause, Finding, healthy, unhealthy, unknown

@@ -10,7 +10,7 @@ from typing import TypeVar
 
 from pydantic import SecretStr, model_validator
 
-from agent.toolkit.redis_client import REDIS_MODULE
+from agent.toolkit.clients.redis_client import REDIS_MODULE
 from checks.base import Level
 from checks.network import Progress, TargetCheck
 from checks.redis.client import Login, Session, Target, connected

@@ -15,10 +15,10 @@ from urllib.parse import urlsplit
 
 from pydantic import SecretStr
 
+from agent.toolkit.clients.redis_client import ErrorReply, InvalidReply, RedisClient, Reply
+from agent.toolkit.clients.relay import ReplyTooLarge
 from agent.toolkit.connections import Streams, first_reachable, open_stream
 from agent.toolkit.hosts import with_port
-from agent.toolkit.redis_client import ErrorReply, InvalidReply, RedisClient, Reply
-from agent.toolkit.relay import ReplyTooLarge
 from agent.toolkit.text import clean
 from checks.findings import Cause
 from checks.network import RESOLVER, Failure, ProbeFailed, Progress, Reason, Resolver, explain_os_error

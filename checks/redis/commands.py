@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 
-from agent.toolkit.redis_client import load_redis
+from agent.toolkit.clients.redis_client import load_redis
 from checks.base import RunLog
 from checks.network import (
     MAY_STILL_SERVE,

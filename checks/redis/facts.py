@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 
-from agent.toolkit.redis_client import info_fields, info_subfields
+from agent.toolkit.clients.redis_client import info_fields, info_subfields
 from checks.base import Facts
 
 ONLINE = "online"

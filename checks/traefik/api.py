@@ -7,7 +7,7 @@ from typing import TypeVar
 
 from pydantic import TypeAdapter
 
-from agent.toolkit.http_response import HttpResponse
+from agent.toolkit.clients.http_response import HttpResponse
 from agent.toolkit.text import clean
 from checks.findings import Cause, Finding, degraded, unhealthy
 from checks.http_client import HttpSession, parse_json

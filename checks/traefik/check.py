@@ -23,9 +23,9 @@ import aiohttp
 from pydantic import AfterValidator, Field, SecretStr, TypeAdapter, model_validator
 from yarl import URL
 
-from agent.toolkit.http_response import HttpResponse
-from agent.toolkit.masking import remember, secrets_in_headers
+from agent.toolkit.clients.http_response import HttpResponse
 from agent.toolkit.option_types import Duration
+from agent.toolkit.security.masking import remember, secrets_in_headers
 from agent.toolkit.text import clean
 from checks.base import Check, CheckOptions, Level, Result, RunLog, Status
 from checks.default_level import DefaultLevelOptions

@@ -12,9 +12,9 @@ from collections.abc import Iterable, Iterator
 
 from yarl import URL
 
+from agent.toolkit.clients.http_response import HttpResponse
 from agent.toolkit.connections import abort
-from agent.toolkit.http_response import HttpResponse
-from agent.toolkit.tls import Tls
+from agent.toolkit.security.tls import Tls
 from checks.base import CheckOptions
 from checks.findings import Cause, Finding, degraded, unhealthy
 from checks.http_client import HttpClient, HttpUrl, StatusCodes

@@ -16,7 +16,7 @@ import tempfile
 from pathlib import Path
 
 from agent import __version__
-from agent.cli.completion_command import Shell, completion_script
+from agent.cli.commands.completion_command import Shell, completion_script
 from config.debian.pages import manual
 
 ROOT = Path(__file__).resolve().parents[2]

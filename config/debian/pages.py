@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.cli.completion_command import commands_of
+from agent.cli.commands.completion_command import commands_of
 from agent.cli.main import full_command_group
 
 FILES = {

@@ -26,7 +26,7 @@ from pathlib import Path
 from agent.coordination.heartbeat import Heartbeat, decode_heartbeat
 from agent.coordination.values import decode_lease
 from agent.decision.lease import LeaseRecord
-from agent.toolkit.processes import cpu_time_s, stat_fields
+from agent.toolkit.system.processes import cpu_time_s, stat_fields
 from tests.bench import release
 from tests.bench.resource_usage import pss_mb
 from tests.bench.service_agents import ServiceAgents, group_of, service_agents

@@ -21,7 +21,7 @@ from typing import NamedTuple
 
 from agent.demo import client
 from agent.demo.throwaway_postgres import free_port
-from agent.toolkit.processes import cpu_time_s, stat_fields
+from agent.toolkit.system.processes import cpu_time_s, stat_fields
 from tests.bench import exporters
 from tests.bench.http_target import Target, running_target
 from tests.bench.resource_usage import workers_of

@@ -14,7 +14,7 @@ from pathlib import Path
 import aiohttp
 
 from agent.demo.supervisor import Program, Supervisor
-from agent.toolkit.http_session import open_session
+from agent.toolkit.clients.http_session import open_session
 from tests.bench import exporters, patroni
 from tests.bench.contenders import PatroniSettings
 from tests.bench.parts import POSTGRES_BIN

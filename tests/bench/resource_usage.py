@@ -27,7 +27,7 @@ import yaml
 from agent.demo import client
 from agent.demo.cluster import MEMBERS, Cluster
 from agent.monitoring.availability.store import FILE_NAME
-from agent.toolkit.processes import cpu_time_s, stat_fields
+from agent.toolkit.system.processes import cpu_time_s, stat_fields
 from agent.web.api import METRICS_CACHE_S
 from tests.bench import exporters, release
 from tests.bench.http_target import Target, running_target

@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 
 from actions.base import ActionTooLate, Guard
-from agent.configuration.instances import INSTANCES
-from agent.configuration.instances import Service as Section
 from agent.configuration.model import EXTERNAL_FAILOVER_ENGINES
+from agent.configuration.sections.instances import INSTANCES
+from agent.configuration.sections.instances import Service as Section
 from agent.decision.view import ServiceState
 from agent.engines.contract import Service
 from agent.engines.postgres.adapter import PostgresAdapter

@@ -13,10 +13,10 @@ from typing import Annotated, Literal
 
 from pydantic import Field, JsonValue
 
-from agent.configuration.document import Problem, UnreadableDocument, dotted_path, read_document
+from agent.configuration.parsing.document import Problem, UnreadableDocument, dotted_path, read_document
+from agent.configuration.parsing.validation import Section as Place
+from agent.configuration.parsing.validation import validate
 from agent.configuration.section import Name
-from agent.configuration.validation import Section as Place
-from agent.configuration.validation import validate
 from agent.toolkit.units import format_duration, parse_duration_s
 from tests.lab.coordinators import COORDINATORS, DEFAULT_COORDINATOR
 from tests.lab.engines import ENGINES

@@ -12,9 +12,9 @@ from typing import Any
 
 from rich.console import Console, RenderableType
 
-from agent.cli.gate_command import gate_lines
-from agent.cli.status_commands import explain_lines
-from agent.cli.status_view import history, render
+from agent.cli.commands.gate_command import gate_lines
+from agent.cli.commands.status_commands import explain_lines
+from agent.cli.views.status_view import history, render
 from agent.coordination.history import HistoryEntry, HistoryReason
 from agent.daemon.group_status_service import complete_status
 from agent.decision.command import TakeLease

@@ -9,9 +9,9 @@ from pathlib import Path, PurePosixPath
 
 import pytest
 
-from agent.configuration import validation
-from agent.configuration.document import read_document
 from agent.configuration.model import Configuration
+from agent.configuration.parsing import validation
+from agent.configuration.parsing.document import read_document
 from agent.decision.event_kind import EventKind
 from checks.base import AnyCheck, Level, RunLog, Status
 from checks.findings import Cause

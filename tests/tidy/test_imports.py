@@ -81,7 +81,7 @@ systems), because it would then test something else.
 
 LAYERS = (
     Layer("agent.toolkit.instant", PURE),
-    Layer("agent.toolkit.errors", PURE, ("agent.toolkit.masking",)),
+    Layer("agent.toolkit.errors", PURE, ("agent.toolkit.security.masking",)),
     Layer("agent.decision.transaction", PURE),
     Layer("agent.coordination.coordinator", PURE, ("agent.decision.transaction",)),
     Layer("agent.decision.lease_record", PURE),

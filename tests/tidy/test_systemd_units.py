@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.toolkit.priority import NICENESS
+from agent.toolkit.system.priority import NICENESS
 
 UNITS_DIR = Path(__file__).parents[2] / "config" / "systemd"
 

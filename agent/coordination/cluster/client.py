@@ -24,9 +24,9 @@ import aiohttp
 from yarl import URL
 
 from agent.coordination.cluster.request import PARSE_ERRORS, Request, Response, RetryPolicy
+from agent.toolkit.clients.http_session import fetch, open_session
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
-from agent.toolkit.http_session import fetch, open_session
 from agent.toolkit.instant import Instant, remaining_s
 from agent.toolkit.resolver import FallbackResolver
 from agent.toolkit.text import size_text

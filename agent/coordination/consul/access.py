@@ -9,8 +9,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from agent.toolkit.secrets import current_secret
-from agent.toolkit.tls import Tls
+from agent.toolkit.security.secrets import current_secret
+from agent.toolkit.security.tls import Tls
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,8 +8,8 @@ from agent.coordination.cluster.client import MAX_ERROR_LENGTH, AccessDenied, Cl
 from agent.coordination.cluster.request import Request, Response
 from agent.coordination.consul.access import Access
 from agent.coordination.consul.requests import current_leader
+from agent.toolkit.clients.consul_api import is_filtered_by_acls, token_header
 from agent.toolkit.clock import Clock
-from agent.toolkit.consul_api import is_filtered_by_acls, token_header
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 
 _NOT_EXECUTED_MESSAGES = (

@@ -26,9 +26,9 @@ from agent.coordination.consul.requests import (
 )
 from agent.coordination.transaction_limits import validate_session_name
 from agent.toolkit.errors import CoordinationError
-from agent.toolkit.machine import machine_id
-from agent.toolkit.processes import ProcessIdentity, current_process, has_exited
 from agent.toolkit.restarting import start_loop
+from agent.toolkit.system.machine import machine_id
+from agent.toolkit.system.processes import ProcessIdentity, current_process, has_exited
 from agent.toolkit.waiting import cancel_and_wait
 
 log = structlog.get_logger()

@@ -22,9 +22,9 @@ from agent.coordination.etcd import requests
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.instant import remaining_s
-from agent.toolkit.masking import remember
-from agent.toolkit.secrets import current_secret
-from agent.toolkit.tls import Tls
+from agent.toolkit.security.masking import remember
+from agent.toolkit.security.secrets import current_secret
+from agent.toolkit.security.tls import Tls
 from agent.toolkit.waiting import cancel_and_wait, discard_error, wait_for_future
 
 LOGIN_TIMEOUT_S = 5.0

@@ -22,9 +22,9 @@ from agent.coordination.etcd.keys import Keys, expected_state
 from agent.coordination.etcd.watches import Watches
 from agent.coordination.transaction_limits import validate_session_name, validate_transaction
 from agent.decision.transaction import Transaction
+from agent.toolkit.clients.etcd_api import ServerMetrics
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
-from agent.toolkit.etcd_api import ServerMetrics
 from agent.toolkit.instant import remaining_s
 from agent.toolkit.waiting import wait_for_future
 

@@ -14,7 +14,7 @@ from typing import Any, TypeVar
 from urllib.parse import urlsplit
 
 from agent.coordination.cluster.request import Request, RetryPolicy
-from agent.toolkit.etcd_api import ServerMetrics, parse_metrics
+from agent.toolkit.clients.etcd_api import ServerMetrics, parse_metrics
 
 LOGIN_PATH = "/v3/auth/authenticate"
 WATCH_PATH = "/v3/watch"

@@ -15,7 +15,7 @@ from urllib.parse import quote
 
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.files import sync_directory
-from agent.toolkit.mounts import missing_mount
+from agent.toolkit.system.mounts import missing_mount
 
 APPLICATION_ID = 0x71756F72
 """Marks an SQLite file as a quorate store ("quor")."""

@@ -19,7 +19,7 @@ from agent.coordination.local.file import BUSY, LOCKED, FileGuard, connect, desc
 from agent.coordination.transaction_effect import apply_transaction
 from agent.decision.transaction import Entry, Transaction, Verb
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
-from agent.toolkit.processes import ProcessIdentity, current_process, has_exited
+from agent.toolkit.system.processes import ProcessIdentity, current_process, has_exited
 
 MAX_SESSIONS = 1000
 MAX_TOMBSTONES = 1000

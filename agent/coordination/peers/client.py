@@ -19,11 +19,11 @@ import aiohttp
 from agent.coordination.peers.keys import AcceptedKeys, PeerKeys
 from agent.coordination.peers.signing import MAC_HEADER, PEER_HEADER, STAMP_HEADER, SignedReply, SignedRequest, find_signing_key
 from agent.decision.promise import PromiseReply, PromiseRequest
+from agent.toolkit.clients.http_session import open_session
 from agent.toolkit.clock import Clock
 from agent.toolkit.codec import CodecError, dumps, loads
 from agent.toolkit.errors import PeerError
-from agent.toolkit.http_session import open_session
-from agent.toolkit.tls import ReloadingTlsContext, Tls
+from agent.toolkit.security.tls import ReloadingTlsContext, Tls
 from agent.toolkit.waiting import cancel_and_wait
 
 T = TypeVar("T")

@@ -14,9 +14,9 @@ from typing import Protocol
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.instant import Instant, observer_elapsed_s
-from agent.toolkit.masking import remember
 from agent.toolkit.reloading_files import ReloadingFile
-from agent.toolkit.secrets import MAX_SECRET_BYTES, read_private_file
+from agent.toolkit.security.masking import remember
+from agent.toolkit.security.secrets import MAX_SECRET_BYTES, read_private_file
 
 MIN_KEY_LENGTH = 32
 """In characters. `openssl rand -hex 32` generates 64."""

@@ -10,8 +10,8 @@ from dataclasses import dataclass
 
 from pydantic import TypeAdapter
 
-from agent.configuration.instances import DurabilityExceptions
 from agent.configuration.postgres_settings import COMMIT_SETTING, durability_risk
+from agent.configuration.sections.instances import DurabilityExceptions
 from agent.toolkit.text import clean
 from checks.postgres.client import Connection
 from checks.postgres.facts import query_json

@@ -14,7 +14,7 @@ from actions.postgres.instance import PostgresInstance
 from actions.postgres.managed_files import BEGIN, Contents
 from actions.postgres.server_log import tls_reload_error
 from actions.postgres.session import PostgresSession
-from agent.configuration.document import Problem
+from agent.configuration.parsing.document import Problem
 from agent.engines.contract import SettingsRefused
 from agent.engines.postgres.probe import declines_tls
 from agent.engines.postgres.reader import target_of

@@ -22,7 +22,7 @@ from actions.postgres.offline import read_setting, rejection_of
 from actions.postgres.process import current_postmaster, request_reload
 from actions.postgres.server_log import log_sizes
 from actions.postgres.session import PostgresSession, error_summary
-from agent.configuration.document import Problem, dotted_path
+from agent.configuration.parsing.document import Problem, dotted_path
 from agent.engines.contract import LoginResults, SettingsRefused
 from agent.engines.postgres import lockouts
 from agent.engines.postgres.loaded_settings import describe_values, require_loaded

@@ -13,9 +13,9 @@ from pydantic import SecretStr
 from actions.instance import Login as Credentials
 from actions.postgres.instance import PostgresInstance, Upstream
 from agent.configuration.engine_section import postgres_of
-from agent.configuration.instances import Login
 from agent.configuration.model import Configuration
 from agent.configuration.secrets import read_login
+from agent.configuration.sections.instances import Login
 from agent.engines.instances import login_of
 from agent.toolkit.connections import abort
 from agent.toolkit.resolver import addresses_of

@@ -35,7 +35,7 @@ from agent.engines.postgres.early_commits import EarlyCommits
 from agent.engines.postgres.streams import UNKNOWN, Streams
 from agent.toolkit.clock import Clock, SystemClock
 from agent.toolkit.instant import Instant, observer_elapsed_s
-from agent.toolkit.process_watch import process_start_time
+from agent.toolkit.system.process_watch import process_start_time
 from agent.toolkit.text import size_text
 from agent.toolkit.waiting import cancel_and_wait, discard_error, wait_for_future
 from agent.watchdog.evidence import require_no_hidden_postgres

@@ -10,10 +10,10 @@ from actions.postgres.files import is_initialised, setting_line
 from actions.postgres.instance import PostgresInstance, Upstream
 from actions.postgres.managed_files import parameters_text
 from actions.postgres.offline import rejection_of
-from agent.configuration.document import Path as Place
-from agent.configuration.document import Problem
 from agent.configuration.engine_section import postgres_of
 from agent.configuration.model import Configuration
+from agent.configuration.parsing.document import Path as Place
+from agent.configuration.parsing.document import Problem
 from agent.configuration.postgres_settings import lockout_risk, parameter_path, rules_path, value_text
 from agent.engines.contract import SettingsRefused
 from agent.engines.instances import login_of

@@ -46,8 +46,8 @@ from agent.engines.redis.resync import ResyncForecast
 from agent.engines.redis.runtime_changes import read_changes, read_edits, reapply, record_rewrite, record_start
 from agent.toolkit.background_poller import BackgroundPoller
 from agent.toolkit.clock import SystemClock
-from agent.toolkit.redis_programs import find_server_program
 from agent.toolkit.reloading_files import FileSignature, signature_of
+from agent.toolkit.system.redis_programs import find_server_program
 from agent.watchdog.deadline import TargetKind
 from checks.network import ProbeFailed, Reason
 from checks.redis.commands import Server, execute_once

@@ -11,9 +11,9 @@ from actions.redis.catalog import Catalog
 from actions.redis.programs import find_tool
 from actions.redis.restic import Restic
 from actions.redis.snapshots import DAY_S, Entry, MissingData, member_tag
-from agent.configuration.backups import Restic as ResticSection
 from agent.configuration.engine_section import redis_of
 from agent.configuration.model import Configuration
+from agent.configuration.sections.backups import Restic as ResticSection
 from agent.engines.backup_tool import BackupTool, Requirement, incomplete_warning
 from agent.engines.redis.adapter import redis_instance
 from agent.reporting.backup_status import BackupEntry, RepositoryStatus, TimeRange

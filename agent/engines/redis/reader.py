@@ -27,8 +27,8 @@ from agent.decision.lease import Position
 from agent.decision.view import Branch, Replica, ServiceState, ServiceView
 from agent.engines.redis.aof_position import AofTracker
 from agent.engines.redis.eligibility import AclProbe, FullSyncTracker, write_refusal
+from agent.toolkit.clients.redis_client import load_redis
 from agent.toolkit.clock import SystemClock
-from agent.toolkit.redis_client import load_redis
 from agent.toolkit.resolver import UnresolvedName, is_address
 from agent.watchdog.process import is_killed_but_blocked, is_service_blocked, service_pids
 from agent.watchdog.process_access import NoProcessAccess, require_access

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from agent.configuration.address import host_and_port
-from agent.configuration.instances import Sentinel
+from agent.configuration.sections.instances import Sentinel
 from agent.engines.sentinel.watch import context_of, login_of
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.text import clean

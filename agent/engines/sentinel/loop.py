@@ -14,8 +14,8 @@ import structlog
 
 from actions.base import ActionError
 from agent.configuration.engine_section import sentinel_of
-from agent.configuration.instances import Sentinel
 from agent.configuration.model import Configuration
+from agent.configuration.sections.instances import Sentinel
 from agent.coordination.intents import StoredIntent
 from agent.decision.command import IntentOutcome
 from agent.decision.event_kind import EventKind
@@ -34,11 +34,11 @@ from agent.reporting.status import GroupStatus
 from agent.reporting.usable_roles import UsableRoles
 from agent.reporting.write_availability import WriteAvailability, WritesListener, next_availability
 from agent.routing.hooks import HookRunStore, HookSpec
+from agent.toolkit.clients.redis_client import load_redis
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationRefused
 from agent.toolkit.hosts import with_port
 from agent.toolkit.instant import Instant, holder_elapsed_s
-from agent.toolkit.redis_client import load_redis
 from agent.toolkit.restarting import start_loop
 from agent.toolkit.waiting import cancel_and_wait, wait_for_event
 

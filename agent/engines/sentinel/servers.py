@@ -12,14 +12,14 @@ from actions.instance import Login
 from actions.redis.instance import Address
 from actions.redis.session import RedisSession, connected
 from agent.configuration.address import host_and_port
-from agent.configuration.instances import Sentinel
 from agent.configuration.secrets import read_login
+from agent.configuration.sections.instances import Sentinel
 from agent.decision.view import RedisAccess
 from agent.engines.redis.inventory import read_access
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.security.tls import TlsError
 from agent.toolkit.text import clean
 from agent.toolkit.threads import in_thread
-from agent.toolkit.tls import TlsError
 
 TIMEOUT_S = 2.0
 SURVEY_INTERVAL_S = 20.0

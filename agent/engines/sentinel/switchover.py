@@ -16,7 +16,7 @@ from typing import Protocol
 from actions.base import ActionError
 from actions.redis.session import RedisRefused
 from agent.configuration.address import host_and_port
-from agent.configuration.instances import Sentinel
+from agent.configuration.sections.instances import Sentinel
 from agent.engines.sentinel.failover_request import request_failover
 from agent.engines.sentinel.rules import SentinelView, Verdict, candidates
 from agent.engines.sentinel.servers import RedisServers

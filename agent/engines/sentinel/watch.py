@@ -15,13 +15,13 @@ from dataclasses import replace
 import structlog
 
 from agent.configuration.address import host_and_port
-from agent.configuration.instances import Sentinel
+from agent.configuration.sections.instances import Sentinel
 from agent.engines.sentinel.names import MemberNames
 from agent.engines.sentinel.rules import PollOutcome, RedisView, SentinelView
 from agent.toolkit.clock import Clock
 from agent.toolkit.hosts import with_port
 from agent.toolkit.instant import Instant
-from agent.toolkit.tls_options import TlsOptions
+from agent.toolkit.security.tls_options import TlsOptions
 from agent.toolkit.waiting import cancel_and_wait, wait_for_event
 from checks.base import RunLog
 from checks.network import Failure, ProbeFailed, Progress, Reason, explain_os_error

@@ -23,8 +23,8 @@ import structlog
 from actions.base import ActionError, Guard
 from actions.program_service import privileges_for, run_service_command, start_program, wait_for_port
 from agent.configuration.engine_section import service_of
-from agent.configuration.instances import Service as Section
 from agent.configuration.model import Configuration
+from agent.configuration.sections.instances import Service as Section
 from agent.decision.command import RejoinMode
 from agent.decision.lease import Position, Promotion
 from agent.decision.view import ServiceState, ServiceView
@@ -42,8 +42,8 @@ from agent.engines.service.processes import (
 from agent.engines.service.rules import FIXED_POSITION
 from agent.toolkit.clock import Clock, SystemClock
 from agent.toolkit.instant import Instant, observer_elapsed_s
-from agent.toolkit.machine import boot_id
-from agent.toolkit.program import Credentials
+from agent.toolkit.system.machine import boot_id
+from agent.toolkit.system.program import Credentials
 from agent.watchdog.deadline import Target, TargetKind
 from agent.watchdog.process import is_hidden, start_ticks
 from agent.watchdog.process_access import NoProcessAccess, inspect, require_access

@@ -13,10 +13,10 @@ from pathlib import Path
 
 from actions.base import ActionError
 from actions.docker_engine import DockerEngine
-from agent.configuration.instances import Service as Section
+from agent.configuration.sections.instances import Service as Section
 from agent.engines.service.processes import MOUNTS, cgroup_root, kill_during, slice_directory
 from agent.toolkit.background_import import import_in_thread
-from agent.toolkit.docker_client import SDK_MODULE, Container, ContainerState
+from agent.toolkit.clients.docker_client import SDK_MODULE, Container, ContainerState
 from agent.toolkit.waiting import cancel_and_wait
 from agent.watchdog.deadline import Target, TargetKind
 from agent.watchdog.targets import can_kill, pids_of

@@ -16,7 +16,7 @@ import aiohttp
 from agent.configuration.engine_section import service_of
 from agent.configuration.model import Configuration
 from agent.coordination.peers.client import peer_tls_context
-from agent.toolkit.http_session import open_session
+from agent.toolkit.clients.http_session import open_session
 from checks.base import RunLog
 from checks.http_client import resolve_as_step
 from checks.network import LastKnownResolver, ProbeFailed, Progress

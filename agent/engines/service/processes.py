@@ -12,7 +12,7 @@ from typing import Any
 
 from actions.base import ActionError
 from actions.program_service import privileges_for
-from agent.configuration.instances import Service as Section
+from agent.configuration.sections.instances import Service as Section
 from agent.watchdog.deadline import Target, TargetKind
 from agent.watchdog.targets import can_kill, kill_target
 

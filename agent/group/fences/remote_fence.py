@@ -15,7 +15,7 @@ from actions.http_exchange import Request, send
 from agent.configuration.model import RemoteFence
 from agent.configuration.remote_fence import fill_placeholders
 from agent.toolkit.background_import import start_import
-from agent.toolkit.docker_client import SDK_MODULE
+from agent.toolkit.clients.docker_client import SDK_MODULE
 
 
 class RemoteFencer:

@@ -20,11 +20,11 @@ from pathlib import Path
 from typing import TypeVar
 
 import agent
-from agent.toolkit.capabilities import WATCHDOG_CAPABILITIES, inherited_by_children
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import WatchdogError
 from agent.toolkit.instant import Instant, observer_elapsed_s, remaining_s
-from agent.toolkit.machine import boot_id
+from agent.toolkit.system.capabilities import WATCHDOG_CAPABILITIES, inherited_by_children
+from agent.toolkit.system.machine import boot_id
 from agent.toolkit.waiting import cancel_and_wait, shielded
 from agent.watchdog import protocol
 from agent.watchdog.deadline import TargetKind

@@ -6,8 +6,8 @@ from typing import Annotated
 
 from pydantic import Field
 
-from agent.configuration.backups import BackupType
 from agent.configuration.section import Section
+from agent.configuration.sections.backups import BackupType
 
 
 class BackupParameters(Section):

@@ -11,7 +11,7 @@ from actions.postgres.archive_history import last_restore_wall_s, segment_bytes_
 from actions.postgres.backup_files import BackupFiles
 from actions.postgres.pgbackrest import ListingTooLarge, Locked, Repository, Stanza
 from actions.postgres.stanza_owner import other_owner
-from agent.configuration.backups import BackupType
+from agent.configuration.sections.backups import BackupType
 from agent.engines.postgres.backups import DAMAGED, claim_of, finish_promotion, not_owner_text, stanza_of
 from agent.jobs.backups.parameters import BackupParameters
 from agent.jobs.contract import JobContext, JobFailed, JobKind, JobRefused, Plan

@@ -6,13 +6,13 @@ from dataclasses import replace
 
 from actions.instance import Login
 from actions.workload.writer import Server
-from agent.configuration.drills import DrillClient
 from agent.configuration.engine_section import postgres_of, redis_of
 from agent.configuration.model import Configuration
 from agent.configuration.redis_tls import redis_context
 from agent.configuration.secrets import read_login
-from agent.toolkit.secrets import current_secret
-from agent.toolkit.tls_options import TlsOptions
+from agent.configuration.sections.drills import DrillClient
+from agent.toolkit.security.secrets import current_secret
+from agent.toolkit.security.tls_options import TlsOptions
 
 
 def servers_for(configuration: Configuration, group: str) -> tuple[Server, ...]:

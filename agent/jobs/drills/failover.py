@@ -13,9 +13,9 @@ from pydantic import BaseModel, ConfigDict
 
 from actions.base import ActionError
 from actions.workload.writer import Writer
-from agent.configuration.drills import Drills
 from agent.configuration.engine_section import postgres_of, service_of
 from agent.configuration.model import Group
+from agent.configuration.sections.drills import Drills
 from agent.coordination.history import LEADER_CHANGES, HistoryEntry, HistoryReason
 from agent.decision.command import IntentOutcome
 from agent.decision.view import IntentKind

@@ -7,9 +7,9 @@ from typing import Annotated
 
 from pydantic import Field
 
-from agent.configuration.drills import RestoreDrill
 from agent.configuration.model import Group
 from agent.configuration.section import Section
+from agent.configuration.sections.drills import RestoreDrill
 from agent.decision.view import ServiceState
 from agent.jobs.contract import JobRefused
 from agent.reporting.group_status import has_primary

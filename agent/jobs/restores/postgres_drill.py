@@ -16,7 +16,7 @@ from actions.postgres.restore_source import Search, find_source
 from actions.postgres.restore_target import Target
 from actions.postgres.stage import Stage, staged_bytes
 from actions.postgres.stage_integrity import check_integrity
-from agent.configuration.drills import Drills, RestoreDrill
+from agent.configuration.sections.drills import Drills, RestoreDrill
 from agent.jobs.contract import JobContext, JobFailed, JobKind, JobRefused, JobUndecided, Plan
 from agent.jobs.record import Placement, Step
 from agent.jobs.restores import drill_rules

@@ -8,7 +8,7 @@ from typing import ClassVar
 from actions.disk_space import OutOfSpace
 from actions.memory import OutOfMemory
 from actions.redis.restore_choice import Search
-from agent.configuration.drills import Drills
+from agent.configuration.sections.drills import Drills
 from agent.engines.redis.backups import restic_of
 from agent.jobs.backups.redis import STEP_TIMEOUT_S
 from agent.jobs.contract import JobContext, JobFailed, JobKind, JobRefused, JobUndecided, Plan

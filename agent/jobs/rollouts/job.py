@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator
 from dataclasses import replace
 
 from agent.configuration.section import Name, Section
-from agent.configuration.traffic import Split, Steps
+from agent.configuration.sections.traffic import Split, Steps
 from agent.coordination.traffic import SplitKeys
 from agent.jobs.contract import JobAborted, JobContext, JobFailed, JobKind, JobRefused, JobUndecided, Plan
 from agent.jobs.record import Placement, Step

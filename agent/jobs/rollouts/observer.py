@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Iterator, Mapping
 
 from actions.base import ActionError
-from agent.configuration.traffic import PrometheusCounts
+from agent.configuration.sections.traffic import PrometheusCounts
 from agent.coordination.traffic import ProxyReport
 from agent.jobs.rollouts.prometheus import query_counts
 from agent.policies.canary import Comparison, Counts

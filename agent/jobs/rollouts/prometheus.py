@@ -9,7 +9,7 @@ from pydantic import BaseModel, ValidationError
 
 from actions.base import ActionError
 from actions.http_exchange import Request, exchange, read_headers
-from agent.configuration.traffic import PrometheusCounts
+from agent.configuration.sections.traffic import PrometheusCounts
 from agent.policies.canary import Counts
 from agent.toolkit.text import as_suffix
 

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from agent.configuration.check_labels import labels_of
 from agent.configuration.model import Configuration
-from agent.configuration.objective import objective_ratio
+from agent.configuration.sections.objective import objective_ratio
 from agent.coordination.health_report import UptimeQuery
 from agent.monitoring.availability.calculation import Definition, NodePart, is_selected, node_part
 from agent.monitoring.availability.recorder import Observation, Recorder, Subject
@@ -26,9 +26,9 @@ from agent.monitoring.scheduler import CheckState
 from agent.toolkit.clock import Clock
 from agent.toolkit.files import StorageError
 from agent.toolkit.instant import Instant
-from agent.toolkit.masking import mask
 from agent.toolkit.repeated_warning import RepeatedWarning
 from agent.toolkit.restarting import start_loop
+from agent.toolkit.security.masking import mask
 from agent.toolkit.text import without_controls
 from agent.toolkit.threads import JobTimeout, Worker
 from agent.toolkit.waiting import cancel_and_wait

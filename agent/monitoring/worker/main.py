@@ -25,9 +25,9 @@ from agent.monitoring.worker.supervisor import BLOCKED_S, EXIT_OUT_OF_MEMORY, LO
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.instant import NANOSECONDS
-from agent.toolkit.masked_output import masked_output
-from agent.toolkit.masking import mask, remember, secrets_in_variables
-from agent.toolkit.memory import use_single_arena
+from agent.toolkit.security.masked_output import masked_output
+from agent.toolkit.security.masking import mask, remember, secrets_in_variables
+from agent.toolkit.system.memory import use_single_arena
 from agent.toolkit.waiting import wait_for_future
 from checks.base import Result, Status
 from checks.findings import Cause

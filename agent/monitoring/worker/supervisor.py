@@ -23,9 +23,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 import agent
-from agent.toolkit import capabilities
-from agent.toolkit.linux import memory_file
-from agent.toolkit.processes import cpu_time_s, stat_fields
+from agent.toolkit.system import capabilities
+from agent.toolkit.system.linux import memory_file
+from agent.toolkit.system.processes import cpu_time_s, stat_fields
 
 POLL_S = 0.1
 LOAD_TIMEOUT_S = 30.0

@@ -14,7 +14,7 @@ from pathlib import Path
 from agent.monitoring.worker.protocol import MAX_REPLY_BYTES
 from agent.monitoring.worker.supervisor import Failure, child_command, child_environment
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.linux import memory_file
+from agent.toolkit.system.linux import memory_file
 
 VALIDATE_TIMEOUT_S = 40.0
 

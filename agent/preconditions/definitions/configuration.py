@@ -8,12 +8,12 @@ from functools import partial
 from agent.configuration.address import host_and_port, is_local_only
 from agent.configuration.check_kinds import ignored_options
 from agent.configuration.check_labels import labels_of
-from agent.configuration.document import dotted_path
 from agent.configuration.engine_section import instance_of, postgres_of
-from agent.configuration.error_messages import did_you_mean
-from agent.configuration.gate_references import needs_in
 from agent.configuration.group_spec import NO_PEER_KEY, failsafe_off_reason
+from agent.configuration.parsing.document import dotted_path
+from agent.configuration.parsing.error_messages import did_you_mean
 from agent.configuration.postgres_settings import durability_risk, lacks_address, parameter_path, value_text
+from agent.configuration.references.gate_references import needs_in
 from agent.decision.group import Durability, FenceLayer
 from agent.decision.severity import Severity
 from agent.preconditions.catalogue import OPTIONAL_SUBJECTS, all_preconditions

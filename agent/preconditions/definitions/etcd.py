@@ -10,8 +10,8 @@ from agent.coordination.etcd.coordinator import EtcdCoordinator
 from agent.decision.severity import Severity
 from agent.preconditions import coordinator
 from agent.preconditions.definition import Context, Observation, Scope, failed, precondition, unknown
+from agent.toolkit.clients.etcd_api import ServerMetrics
 from agent.toolkit.errors import CoordinationError
-from agent.toolkit.etcd_api import ServerMetrics
 from agent.toolkit.text import size_text
 
 MAX_UNCOMPACTED_REVISIONS = 100_000

@@ -13,17 +13,17 @@ from functools import partial
 from pathlib import Path
 
 from agent.configuration.address import host_and_port, is_local_only
-from agent.configuration.document import Path as Place
-from agent.configuration.document import dotted_path
 from agent.configuration.engine_section import instance_of
 from agent.configuration.host_needs import exposure_of, files_used_by, has_user, keys_used_by, read_error
-from agent.configuration.instances import Postgres, Redis
 from agent.configuration.notification_files import notification_file_problems
+from agent.configuration.parsing.document import Path as Place
+from agent.configuration.parsing.document import dotted_path
+from agent.configuration.sections.instances import Postgres, Redis
 from agent.daemon.start_files import start_files
 from agent.decision.severity import Severity
 from agent.preconditions.definition import Context, Observation, Scope, failed, precondition
 from agent.toolkit.files import is_locked
-from agent.toolkit.redis_programs import find_server_program
+from agent.toolkit.system.redis_programs import find_server_program
 from checks.network import RESOLVER, ProbeFailed
 
 RESOLVE_TIMEOUT_S = 2.0

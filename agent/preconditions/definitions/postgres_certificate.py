@@ -21,8 +21,8 @@ from agent.preconditions.certificates import (
 )
 from agent.preconditions.definition import Context, Observation, Scope, precondition, unknown
 from agent.preconditions.local_postgres import local_postgres
+from agent.toolkit.security.tls import Tls
 from agent.toolkit.threads import in_thread
-from agent.toolkit.tls import Tls
 from checks.network import POSTGRES_SSL_REQUEST
 
 

@@ -10,7 +10,7 @@ from typing import Any
 
 from actions.base import ActionError
 from actions.postgres.instance import SLOT_PREFIX, PostgresInstance
-from agent.configuration.document import dotted_path
+from agent.configuration.parsing.document import dotted_path
 from agent.decision.severity import Severity
 from agent.engines.contract import SettingsRefused
 from agent.engines.postgres.commit_settings import CommitSettings

@@ -7,8 +7,8 @@ from collections.abc import AsyncIterator, Iterator
 
 from actions.base import ActionError
 from agent.configuration.engine_section import instance_of
-from agent.configuration.instances import Postgres, Redis
 from agent.configuration.remote_fence import fill_placeholders
+from agent.configuration.sections.instances import Postgres, Redis
 from agent.decision.election.quorum import is_fresh
 from agent.decision.severity import Severity
 from agent.decision.view import ServiceState

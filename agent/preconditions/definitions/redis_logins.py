@@ -21,7 +21,7 @@ from agent.engines.redis.reader import server_of
 from agent.preconditions.definition import Context, Observation, Scope, precondition
 from agent.preconditions.local_redis import local_redis
 from agent.preconditions.reachability import TIMEOUT_S, Attempt, observe_members
-from agent.toolkit.masking import remember
+from agent.toolkit.security.masking import remember
 from checks.network import Failure, ProbeFailed, Reason
 from checks.redis.commands import execute_once
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator
 
-from agent.configuration.remediation_references import remediation_specs
+from agent.configuration.references.remediation_references import remediation_specs
 from agent.decision.severity import Severity
 from agent.preconditions.definition import Context, Observation, Scope, failed, passed, precondition
 from agent.remediation.alertmanagers import fetch_open_alerts

@@ -13,15 +13,15 @@ from actions.vip.interfaces import Address, Link, link_named, link_towards
 from actions.vip.options import KeepalivedVipOptions, Mode, Vip
 from actions.vip.readiness import is_still_running, listening_addresses
 from agent.configuration.engine_section import instance_of
-from agent.configuration.instances import Redis, Service
 from agent.configuration.model import Configuration
 from agent.configuration.routing import applies_in, site_of_node, vips_of
+from agent.configuration.sections.instances import Redis, Service
 from agent.decision.election.fitness import planned_change
 from agent.decision.preconditions import PreconditionState
 from agent.decision.severity import Severity
 from agent.preconditions.definition import DEFAULT_INTERVAL_S, Context, Observation, Scope, failed, passed, precondition, unknown
-from agent.toolkit import capabilities
 from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.system import capabilities
 from agent.toolkit.text import reason_of
 from agent.toolkit.threads import in_thread
 

@@ -15,7 +15,7 @@ from agent.setup.compose.disks import add_disk_checks
 from agent.setup.compose.draft import StackDraft
 from agent.setup.compose.project import Project, Service, mapping
 from agent.setup.import_result import Keys
-from agent.toolkit.masking import mask
+from agent.toolkit.security.masking import mask
 
 IMAGE_PORTS = {
     **dict.fromkeys(("mysql", "mariadb", "percona"), 3306),

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-from agent.configuration.document import Tree
+from agent.configuration.parsing.document import Tree
 
 MAX_VALUE_LENGTH = 100_000
 _REFERENCE = re.compile(r"\$(?:\$|([A-Za-z_]\w*+)|\{([A-Za-z_]\w*+)(?:(:?[-+?])((?:[^{}]|\{[^{}]*+\})*+))?\})", re.ASCII)

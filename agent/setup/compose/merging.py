@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.configuration.document import Tree
+from agent.configuration.parsing.document import Tree
 
 _REPLACED = frozenset({"command", "entrypoint", "test"})
 _MAPPINGS = frozenset({"environment", "labels", "networks", "depends_on"})

@@ -10,8 +10,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
 
-from agent.configuration.document import Tree, UnreadableDocument, read_foreign_document
 from agent.configuration.loader import read_text
+from agent.configuration.parsing.document import Tree, UnreadableDocument, read_foreign_document
 from agent.setup.compose.command import DockerError, is_compose_available, run_compose
 from agent.setup.compose.dockerfile import BuiltImage, parse_dockerfile
 from agent.setup.compose.files import (
@@ -28,7 +28,7 @@ from agent.setup.compose.interpolation import interpolate_tree
 from agent.setup.compose.merging import merge
 from agent.setup.import_result import Remark
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.masking import remember, secrets_in_variables
+from agent.toolkit.security.masking import remember, secrets_in_variables
 
 MAX_SERVICES = 200
 MAX_MOUNTED_FILES = 20

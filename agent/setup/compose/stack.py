@@ -11,8 +11,8 @@ from itertools import count
 from pathlib import Path
 from typing import cast
 
-from agent.configuration.document import read_foreign_document
 from agent.configuration.loader import parse, read_text
+from agent.configuration.parsing.document import read_foreign_document
 from agent.setup.assembly import overlay
 from agent.setup.atomic_files import has_text, make_public_directory, write_atomically, write_if_changed
 from agent.setup.compose import group, image
@@ -41,7 +41,7 @@ from agent.toolkit import shipped
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.codec import CodecError, dumps, loads
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.secrets import read_secret
+from agent.toolkit.security.secrets import read_secret
 
 DEFAULT_UID = 999
 ADOPTION_FILE = "failover.json"

@@ -8,11 +8,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
-from agent.configuration.document import Tree, UnreadableDocument, read_foreign_document
+from agent.configuration.parsing.document import Tree, UnreadableDocument, read_foreign_document
 from agent.setup.compose.draft import StackDraft
 from agent.setup.compose.project import Service
 from agent.setup.import_result import Keys
-from agent.toolkit.masking import mask
+from agent.toolkit.security.masking import mask
 
 CONFIG_FILES = ("/etc/traefik/traefik.yml", "/etc/traefik/traefik.yaml", "/traefik.yml", "/traefik.yaml")
 PUBLIC_ACME_SERVER = "https://acme-v02.api.letsencrypt.org/directory"

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.toolkit.capabilities import CAP_NET_ADMIN
+from agent.toolkit.system.capabilities import CAP_NET_ADMIN
 from tests.plugins.left_out import left_out
 
 pytestmark = pytest.mark.extended
@@ -21,7 +21,7 @@ PROGRAM = """
 import asyncio, json, os, sys
 from pathlib import Path
 from agent.daemon import app
-from agent.toolkit.program import Tail, run_to_end
+from agent.toolkit.system.program import Tail, run_to_end
 
 def capabilities_of(pid):
     lines = Path(f"/proc/{pid}/status").read_text().splitlines()

@@ -288,7 +288,7 @@ def test_every_secret_key_gets_a_marker(tmp_path: Path) -> None:
     instances = [instance_of(group, node) for entry in configurations for group in entry.groups.values() for node in group.members]
     schema()  # imports every model
     expected = set(secret_keys(BaseModel))
-    assert {"agent.configuration.instances.Login.password", "actions.dns.powerdns.PowerDnsOptions.api_key_file"} < expected
+    assert {"agent.configuration.sections.instances.Login.password", "actions.dns.powerdns.PowerDnsOptions.api_key_file"} < expected
     assert expected - set(keys_in_use([configurations, instances])) == set()
 
 

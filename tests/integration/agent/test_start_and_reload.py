@@ -17,7 +17,7 @@ from agent.cli.main import run
 from agent.demo.client import fetch_status
 from agent.demo.supervisor import Program, Supervisor
 from agent.demo.throwaway_postgres import free_port
-from agent.toolkit.http_session import open_session
+from agent.toolkit.clients.http_session import open_session
 from tests.polling import eventually_async
 
 pytestmark = pytest.mark.slow

@@ -25,7 +25,7 @@ from agent.remediation.alertmanagers import fetch_open_alerts
 from agent.remediation.steps import execute_step
 from agent.routing.endpoint_builder import build_endpoints
 from agent.toolkit.clock import SystemClock
-from agent.toolkit.tls import server_context
+from agent.toolkit.security.tls import server_context
 from checks.base import RunLog, Status
 from tests.lab.servers.consul.consul import Tls, free_loopback_addresses, loopback_cluster
 from tests.plugins.left_out import require_part

@@ -21,7 +21,7 @@ from agent.jobs import execution, kinds, runner, scheduler
 from agent.jobs.contract import JobFailed, JobKind, Plan
 from agent.jobs.record import Placement, Step
 from agent.toolkit.clock import SystemClock
-from agent.toolkit.program import Tail, run_to_end
+from agent.toolkit.system.program import Tail, run_to_end
 
 DIRECTORY = Path(os.environ["JOB_DIRECTORY"])
 WAIT_SCRIPT = 'sleep 600 & echo $$ $! > "$0/pids"; while [ ! -e "$0/go" ]; do sleep 0.1; done; kill $!'

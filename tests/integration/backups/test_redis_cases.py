@@ -24,8 +24,8 @@ from actions.redis.lifecycle import Start
 from actions.redis.restic import Restic
 from actions.redis.session import RedisRefused, connected
 from actions.redis.snapshots import Snapshot, member_tag
-from agent.configuration.instances import Redis, RedisTls
 from agent.configuration.redis_tls import redis_context
+from agent.configuration.sections.instances import Redis, RedisTls
 from agent.demo import client
 from agent.jobs.restores.redis_source import read_catalogs
 from agent.reporting.group_status import has_primary

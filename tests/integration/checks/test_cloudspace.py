@@ -434,7 +434,7 @@ async def test_service_account_is_used_inside_a_pod(kubernetes: KubernetesServer
     add_nodes(kubernetes, 3)
     (tmp_path / "token").write_text(READER, encoding="utf-8")
     (tmp_path / "ca.crt").write_bytes(kubernetes.ca_file.read_bytes())
-    monkeypatch.setattr("agent.toolkit.kubernetes.SERVICE_ACCOUNT", tmp_path)
+    monkeypatch.setattr("agent.toolkit.clients.kubernetes.SERVICE_ACCOUNT", tmp_path)
     options = CloudspaceOptions.model_validate({"cloudspace": "alpha-east"})
     outside = await probe(CloudspaceCheck(Level.READINESS, options))
     assert outside.status is Status.UNKNOWN

@@ -27,10 +27,10 @@ from agent.monitoring.scheduler import Scheduler
 from agent.monitoring.worker import pool as pool_module
 from agent.monitoring.worker.pool import WorkerPool
 from agent.monitoring.worker.process import OUTPUT_LINES_PER_MINUTE
-from agent.toolkit.capabilities import CAP_NET_ADMIN
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.processes import stat_fields
+from agent.toolkit.system.capabilities import CAP_NET_ADMIN
+from agent.toolkit.system.processes import stat_fields
 from checks import loading
 from checks.base import Result, Status
 from tests.lab.faults import faulty_checks

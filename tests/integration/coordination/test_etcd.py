@@ -24,7 +24,7 @@ from agent.decision import lease
 from agent.decision.transaction import Entry, Operation, Verb
 from agent.toolkit.clock import Clock, SystemClock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
-from agent.toolkit.tls import Tls
+from agent.toolkit.security.tls import Tls
 from tests.contract.client import make_record
 from tests.contract.coordinator_calls import KEY, TIMEOUT_S, begin_wait, commit, put, read_entry
 from tests.lab.servers.consul.consul import free_loopback_addresses

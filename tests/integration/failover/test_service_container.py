@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from actions.base import ActionError
-from agent.configuration.instances import Service as Section
+from agent.configuration.sections.instances import Service as Section
 from agent.decision.view import ServiceState, ServiceView
 from agent.engines.service.adapter import ServiceAdapter
 from agent.engines.service.container import container_of

@@ -22,7 +22,7 @@ import pytest
 from agent.demo import client
 from agent.demo.supervisor import Program, Supervisor
 from agent.jobs.rules import RUNNER_LOST_AFTER_S
-from agent.toolkit.processes import stat_fields
+from agent.toolkit.system.processes import stat_fields
 from tests.lab.servers.consul.consul import ConsulCluster, ConsulServer, cluster_plans, free_loopback_addresses
 from tests.plugins.left_out import require_part
 from tests.polling import WAIT_LIMIT_S, eventually_async, holds_async, limit_s

@@ -17,7 +17,7 @@ import aiohttp
 import pytest
 import yaml
 
-from agent.configuration.remediations import Alerts
+from agent.configuration.sections.remediations import Alerts
 from agent.coordination.local.coordinator import LocalCoordinator
 from agent.coordination.remediation_runs import KEY_PREFIX, StoredRun, parse_runs
 from agent.demo import client

@@ -7,7 +7,7 @@ import os
 import pytest
 
 from actions.base import ActionError
-from agent.configuration.remediations import Restart, Step
+from agent.configuration.sections.remediations import Restart, Step
 from agent.remediation.steps import execute_step
 from tests.plugins.left_out import require_part
 from tests.polling import eventually_async

@@ -13,7 +13,7 @@ import pytest
 from actions.postgres.instance import slot_name
 from actions.postgres.managed_files import ParameterFiles
 from actions.redis import lifecycle as redis_lifecycle
-from agent.cli.config_commands import precondition_messages
+from agent.cli.commands.config_commands import precondition_messages
 from agent.configuration.loader import parse
 from agent.decision.view import Inventory, ServiceState, ServiceView
 from agent.engines.contract import Service

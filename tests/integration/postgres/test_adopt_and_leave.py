@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from actions.postgres.instance import slot_name
-from agent.cli.config_commands import precondition_messages
+from agent.cli.commands.config_commands import precondition_messages
 from agent.configuration.loader import load
 from agent.engines.postgres.leave import hand_back
 from tests.servers.postgres import PASSWORDS, PostgresServer, oldest_and_newest

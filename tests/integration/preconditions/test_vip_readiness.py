@@ -15,7 +15,7 @@ from agent.configuration.loader import parse
 from agent.preconditions import testing
 from agent.preconditions.definition import DEFAULT_INTERVAL_S, Context, Precondition
 from agent.preconditions.definitions.vip import vip_capabilities, vip_link, vip_listener, vip_track_file
-from agent.toolkit import capabilities
+from agent.toolkit.system import capabilities
 from agent.toolkit.threads import in_thread
 from tests.polling import eventually_async
 from tests.servers.redis_member import RedisMember

@@ -20,8 +20,8 @@ from actions.redis.lifecycle import Fence, Seal, Start, StartAnew, Stop
 from actions.redis.process import find_server, processes_of, recorded_process
 from actions.redis.replication import Copy, Follow, Promote, StopReceiving, query_timeline
 from actions.redis.session import RedisRefused, RedisSession
-from agent.configuration.instances import Redis, RedisTls
 from agent.configuration.redis_tls import redis_context
+from agent.configuration.sections.instances import Redis, RedisTls
 from agent.engines.redis.adapter import RedisAdapter
 from tests.guards import ignore_step
 from tests.polling import eventually, eventually_async

@@ -21,8 +21,8 @@ from actions.base import ActionError
 from actions.instance import Login
 from actions.redis.instance import Address
 from actions.redis.session import RedisSession, connected
-from agent.toolkit.secrets import current_secret
-from agent.toolkit.tls import Tls
+from agent.toolkit.security.secrets import current_secret
+from agent.toolkit.security.tls import Tls
 from tests.lab.measurement.polling_connection import now_ns
 from tests.lab.measurement.postgres_client import ACKNOWLEDGED, LATE_NS, NICE, Plan
 from tests.lab.priority import use_realtime_priority

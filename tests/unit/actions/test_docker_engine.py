@@ -20,9 +20,9 @@ from aiohttp import web
 
 from actions.base import ActionError, ActionTimeout
 from actions.docker_engine import DockerEngine
-from agent.toolkit import docker_sdk
-from agent.toolkit.docker_client import MAX_THREADS, Container, ContainerState
-from agent.toolkit.tls import server_context
+from agent.toolkit.clients import docker_sdk
+from agent.toolkit.clients.docker_client import MAX_THREADS, Container, ContainerState
+from agent.toolkit.security.tls import server_context
 from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.servers.misbehaving import answering, hung
 from tests.unit.actions.web_servers import served

@@ -6,7 +6,7 @@ import pytest
 
 from actions.base import ActionError, ActionTimeout
 from actions.http_exchange import Request, exchange, send
-from agent.toolkit.http_response import HttpResponse
+from agent.toolkit.clients.http_response import HttpResponse
 from tests.servers.misbehaving import GARBAGE, answering, hung, refused
 from tests.unit.actions import web_servers
 from tests.unit.actions.web_servers import served

@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 from pydantic import ValidationError
 
-from agent.toolkit.docker_client import Container, ContainerState
+from agent.toolkit.clients.docker_client import Container, ContainerState
 from checks.base import Level
 from checks.docker import DockerOptions, evaluate
 

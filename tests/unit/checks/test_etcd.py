@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from agent.toolkit.etcd_api import ServerMetrics
+from agent.toolkit.clients.etcd_api import ServerMetrics
 from checks.base import Level
 from checks.etcd import EtcdCheck, EtcdOptions
 

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 from pydantic import TypeAdapter, ValidationError
 
-from agent.toolkit.http_response import BODY_LIMIT_BYTES, HttpResponse
-from agent.toolkit.tls import Tls
+from agent.toolkit.clients.http_response import BODY_LIMIT_BYTES, HttpResponse
+from agent.toolkit.security.tls import Tls
 from checks import http_client
 from checks.base import RunLog
 from checks.http_client import BaseUrl, HttpClient, parse_json, server_time_of

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 import trustme
 
-from agent.toolkit.tls import Tls
+from agent.toolkit.security.tls import Tls
 from checks.network import ProbeFailed, Reason
 from checks.tls_trust import context_for, explain_certificate, explain_handshake
 

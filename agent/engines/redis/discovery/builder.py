@@ -10,14 +10,14 @@ import structlog
 
 from agent.configuration.discovery import discovery_of
 from agent.configuration.engine_section import redis_of
-from agent.configuration.instances import Discovery
 from agent.configuration.model import Configuration, Group
 from agent.configuration.routing import applies_in, site_of_node, vips_of
+from agent.configuration.sections.instances import Discovery
 from agent.decision.view import View
 from agent.engines.redis.discovery.server import DiscoveryServer
 from agent.engines.redis.discovery.topology import Address, Layout, Topology, topology_of
 from agent.toolkit.clock import Clock
-from agent.toolkit.open_files import open_files_limit
+from agent.toolkit.system.open_files import open_files_limit
 
 log = structlog.get_logger()
 

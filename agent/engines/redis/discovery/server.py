@@ -17,13 +17,13 @@ from functools import partial
 
 import structlog
 
-from agent.configuration.instances import Discovery
 from agent.configuration.secrets import read_login
+from agent.configuration.sections.instances import Discovery
 from agent.engines.redis.discovery.protocol import MAX_REQUEST_BYTES, ProtocolError, Value, encode, parse_request
 from agent.engines.redis.discovery.session import REPLICA_CHANGED, SWITCH_MASTER, Service, Session, error
 from agent.engines.redis.discovery.topology import Address, Topology
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.tls import server_context
+from agent.toolkit.security.tls import server_context
 from agent.toolkit.waiting import cancel_and_wait
 
 log = structlog.get_logger()

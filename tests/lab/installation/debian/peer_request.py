@@ -14,7 +14,7 @@ from agent.coordination.peers.client import PeerClient
 from agent.coordination.peers.keys import load_peer_keys
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import PeerError
-from agent.toolkit.tls import Tls
+from agent.toolkit.security.tls import Tls
 from tests.polling import WAIT_LIMIT_S
 
 REFUSED = 3

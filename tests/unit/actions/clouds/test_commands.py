@@ -15,7 +15,7 @@ from actions.vip import address as vip_address
 from actions.vip import exec as vip_exec
 from actions.vip import external
 from agent.routing.vip_builder import build_vips
-from agent.toolkit import capabilities
+from agent.toolkit.system import capabilities
 from agent.watchdog.address import remove_address
 from tests.guards import GUARD
 from tests.polling import WAIT_LIMIT_S, eventually_async

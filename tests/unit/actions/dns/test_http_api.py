@@ -10,7 +10,7 @@ from aiohttp import web
 from actions.base import ActionError
 from actions.dns.http_api import DEFAULT_RETRY_AFTER_S, HttpApi, error_detail
 from actions.endpoint import RateLimited
-from agent.toolkit.tls import Tls
+from agent.toolkit.security.tls import Tls
 
 SECRET = "hunter2"
 

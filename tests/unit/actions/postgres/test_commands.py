@@ -9,7 +9,7 @@ from actions.base import ActionError, ActionTimeout
 from actions.instance import Login
 from actions.postgres.commands import OUTPUT_LIMIT_BYTES, ProgramResult, find_program, run
 from actions.postgres.instance import PostgresInstance
-from agent.toolkit.program import Tail
+from agent.toolkit.system.program import Tail
 from tests.plugins.left_out import does_not_apply
 from tests.polling import WAIT_LIMIT_S
 from tests.unit.actions.examples import instance

@@ -179,7 +179,7 @@ class TestWithApiServer:
         monkeypatch.delenv("KUBERNETES_SERVICE_HOST", raising=False)
         with pytest.raises(ActionError, match="not running in a pod"):
             await in_pod.verify_access(leader)
-        monkeypatch.setattr("agent.toolkit.kubernetes.SERVICE_ACCOUNT", harness.server.directory)
+        monkeypatch.setattr("agent.toolkit.clients.kubernetes.SERVICE_ACCOUNT", harness.server.directory)
         monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "127.0.0.1")
         monkeypatch.setenv("KUBERNETES_SERVICE_PORT", str(harness.server.port))
         (harness.server.directory / "ca.crt").write_bytes(harness.server.ca_file.read_bytes())

@@ -11,7 +11,7 @@ from actions.redis.files import HistoryEntry
 from actions.redis.instance import Address
 from actions.redis.replication import publish_timeline, query_timeline, read_published_timeline
 from actions.redis.session import RedisSession
-from agent.toolkit.redis_client import Reply
+from agent.toolkit.clients.redis_client import Reply
 
 
 class FakeSession:

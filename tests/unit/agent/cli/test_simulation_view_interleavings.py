@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from agent.cli import simulation_view
 from agent.cli.main import run
+from agent.cli.views import simulation_view
 from agent.simulation.stepped import interleavings
 from agent.simulation.stepped.interleavings import ExplorationResult, Violation
 

@@ -24,8 +24,8 @@ from agent.reporting import client_access
 from agent.reporting.status import GroupStatus, SiteStatus, WritesStatus
 from agent.toolkit.errors import CoordinationRefused
 from tests.polling import WAIT_LIMIT_S
+from tests.unit.agent.cli.commands.test_operator_commands import Terminal
 from tests.unit.agent.cli.conftest import Run, running_agent
-from tests.unit.agent.cli.test_operator_commands import Terminal
 from tests.unit.agent.web.fake_agent import LOSSY_PLAN, PLAN, FakeAgent
 
 RECOVER = ("recover", "--site", "west", "--assume-down", "east")

@@ -1,6 +1,6 @@
 import pytest
 
-from agent.configuration.gates import validate_check_reference
+from agent.configuration.sections.gates import validate_check_reference
 
 
 @pytest.mark.parametrize("text", ["east", "east-1/matchpoint-runners_nodepool.v2", "a/0:1"])

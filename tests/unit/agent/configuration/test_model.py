@@ -12,10 +12,7 @@ from actions.loading import Package
 from actions.loading import known_kinds as known_followers
 from actions.vip.options import AwsOptions, CloudVipOptions, ExecVipOptions, HetznerOptions, KeepalivedVipOptions, NetlinkVipOptions
 from agent.configuration import model
-from agent.configuration.document import Document, read_document
 from agent.configuration.engine_section import postgres_of
-from agent.configuration.error_messages import known_keys
-from agent.configuration.instances import INSTANCES, Login, Postgres
 from agent.configuration.loader import load
 from agent.configuration.model import (
     Api,
@@ -27,10 +24,13 @@ from agent.configuration.model import (
     Group,
     Node,
 )
+from agent.configuration.parsing.document import Document, read_document
+from agent.configuration.parsing.error_messages import known_keys
 from agent.configuration.schema import field_docstrings
 from agent.configuration.section import Section
-from agent.configuration.traffic import Split
-from agent.toolkit.tls_options import TlsOptions
+from agent.configuration.sections.instances import INSTANCES, Login, Postgres
+from agent.configuration.sections.traffic import Split
+from agent.toolkit.security.tls_options import TlsOptions
 from checks.http import HttpOptions
 from checks.loading import known_kinds, load_kind
 

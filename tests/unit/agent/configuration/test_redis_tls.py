@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 import trustme
 
-from agent.configuration.instances import Redis, RedisTls
 from agent.configuration.redis_tls import redis_context
+from agent.configuration.sections.instances import Redis, RedisTls
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.tls import ReloadingTlsContext
+from agent.toolkit.security.tls import ReloadingTlsContext
 
 PLAIN = Redis(data_dir=Path("/d"), config_file=Path("/c"))
 

@@ -7,7 +7,7 @@ import pytest
 
 from agent.configuration.group_spec import NO_PEER_KEY, failsafe_off_reason
 from agent.configuration.model import Configuration
-from agent.configuration.references import validate_failsafe
+from agent.configuration.references.cross_validation import validate_failsafe
 
 KEY = {"peer_key_file": "/etc/quorate/peer.key"}
 

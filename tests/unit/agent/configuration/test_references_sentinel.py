@@ -7,7 +7,7 @@ import pytest
 from agent.configuration.group_spec import group_spec_of
 from agent.configuration.loader import parse
 from agent.configuration.model import Group
-from agent.configuration.references import FAILOVER_KEYS
+from agent.configuration.references.cross_validation import FAILOVER_KEYS
 from agent.toolkit.errors import ConfigurationError
 from tests.unit.agent.preconditions.running import failures
 

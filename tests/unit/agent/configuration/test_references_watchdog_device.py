@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from agent.configuration.model import Configuration
-from agent.configuration.references import validate_watchdog_devices
+from agent.configuration.references.cross_validation import validate_watchdog_devices
 
 
 def configuration(watchdog: dict[str, Any] | None) -> Configuration:

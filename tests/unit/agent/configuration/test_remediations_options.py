@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
-from agent.configuration.remediations import validate_alertmanager_url, validate_confirmation, validate_target_node
+from agent.configuration.sections.remediations import validate_alertmanager_url, validate_confirmation, validate_target_node
 from agent.policies.matchers import parse_matcher
 from checks.network import validated_by
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from agent.configuration.document import read_document
 from agent.configuration.loader import parse
+from agent.configuration.parsing.document import read_document
 from agent.configuration.secrets import value_warnings
 from tests.unit.agent.preconditions.running import failures
 

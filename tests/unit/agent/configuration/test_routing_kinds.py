@@ -10,8 +10,8 @@ from pydantic import ValidationError
 from actions.dns.consul import ConsulOptions
 from actions.loading import Package, known_kinds
 from actions.proxies.haproxy import HAProxyOptions, Others
-from agent.configuration.error_messages import known_keys
 from agent.configuration.model import FollowsLeaderEntry
+from agent.configuration.parsing.error_messages import known_keys
 from agent.configuration.routing_kinds import OptionsOf
 
 HAPROXY = {"sockets": ["/run/haproxy/admin.sock"], "backend": "pg-main", "others": "drain"}

@@ -5,9 +5,9 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from agent.configuration.instances import INSTANCES
 from agent.configuration.model import Configuration
 from agent.configuration.schema import schema
+from agent.configuration.sections.instances import INSTANCES
 from checks.loading import known_kinds, load_kind
 
 COMMITTED = Path(__file__).parents[4] / "config/schema.json"

@@ -3,9 +3,9 @@ from pathlib import Path
 import pytest
 from pydantic import SecretStr
 
-from agent.configuration.document import Tree
-from agent.configuration.instances import Login
+from agent.configuration.parsing.document import Tree
 from agent.configuration.secrets import masked, read_login
+from agent.configuration.sections.instances import Login
 
 
 def test_login_without_a_password_is_read_with_none_as_its_password() -> None:

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from agent.cli.config_commands import app
+from agent.cli.commands.config_commands import app
 from tests.site_files import THREE_SITES, TWO_SITES, edited
 
 SAME_SITE = {"other_site": "same_site"}

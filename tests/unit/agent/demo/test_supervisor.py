@@ -10,7 +10,7 @@ import pytest
 
 from agent.demo import supervisor as supervisor_module
 from agent.demo.supervisor import Program, Supervisor
-from agent.toolkit.processes import stat_fields
+from agent.toolkit.system.processes import stat_fields
 from tests.polling import eventually, eventually_async, holds_async
 
 SLEEP = ("/bin/sleep", "60")

@@ -5,7 +5,7 @@ from datetime import datetime
 import pytest
 from pydantic import ValidationError
 
-from agent.configuration.schedules import Scheduled
+from agent.configuration.sections.schedules import Scheduled
 from agent.jobs.schedules import Schedule
 
 

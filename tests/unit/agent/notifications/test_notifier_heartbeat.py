@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from pydantic import SecretStr
 
-from agent.configuration.notifications import Webhook
+from agent.configuration.sections.notifications import Webhook
 from agent.notifications.notifier import HeartbeatSender, heartbeat_body
 from agent.notifications.transports import WebhookTransport
 from agent.reporting.metrics import Metrics

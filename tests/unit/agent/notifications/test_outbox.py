@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from pydantic import SecretStr
 
-from agent.configuration.notifications import Webhook
+from agent.configuration.sections.notifications import Webhook
 from agent.notifications.dedup import RateLimit
 from agent.notifications.notices import Message, Notice, Stage, build_message
 from agent.notifications.outbox import MAX_AGE_S, Outbox

@@ -11,7 +11,7 @@ import trustme
 from aiohttp import web
 from pydantic import SecretStr
 
-from agent.configuration.notifications import Channel, Webhook
+from agent.configuration.sections.notifications import Channel, Webhook
 from agent.notifications import transports as transports_module
 from agent.notifications.notices import Message, Notice, Stage, build_message
 from agent.notifications.transports import AppriseTransport, DeliveryResult, WebhookTransport

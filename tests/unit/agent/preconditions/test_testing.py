@@ -13,7 +13,7 @@ from agent.preconditions import testing
 from agent.preconditions.catalogue import all_preconditions
 from agent.preconditions.definition import Context, Precondition, Scope, failed, passed, unknown
 from agent.preconditions.results import MAX_PUBLISHED, report_of
-from agent.toolkit import masking
+from agent.toolkit.security import masking
 from tests.unit.agent.node_harness import ShiftedClock
 
 FILE = "nodes: {pg1: {}}\ncoordination: {local: {path: /nowhere/store}}\n"

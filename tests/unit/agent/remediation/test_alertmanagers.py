@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.configuration.remediations import Alerts
+from agent.configuration.sections.remediations import Alerts
 from agent.policies.matchers import Matcher
 from agent.remediation.alertmanagers import MAX_QUERY_CHARACTERS, OpenAlerts, fetch_open_alerts, parse_alerts, queries_for
 from tests.servers.misbehaving import answering

@@ -16,7 +16,7 @@ from agent.policies.alert_message import TRUNCATED, AlertMessage, parse_message
 from agent.remediation.intake import AlertIntake
 from agent.reporting.events import EventLog
 from agent.toolkit.errors import CoordinationError
-from tests.unit.agent.configuration.test_remediations import FILE
+from tests.unit.agent.configuration.sections.test_remediations import FILE
 from tests.unit.agent.node_harness import FaultyCoordinator, ShiftedClock
 
 NODES = 120

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from actions.base import ActionError
-from agent.configuration.remediations import Call, FixedCommand, Restart, Step
+from agent.configuration.sections.remediations import Call, FixedCommand, Restart, Step
 from agent.remediation.steps import execute_step
 from tests.servers.static_http import answering_http
 

@@ -14,7 +14,7 @@ import structlog
 
 from agent.reporting import log_setup
 from agent.reporting.log_setup import MAX_FIELDS, MAX_TEXT_LENGTH, LineWriter, configure_logging, sanitize
-from agent.toolkit.masking import MASK, mask
+from agent.toolkit.security.masking import MASK, mask
 
 
 class Pipe:

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from agent.configuration.document import read_document
 from agent.configuration.loader import parse
+from agent.configuration.parsing.document import read_document
 from agent.setup import assembly
 from agent.setup.draft import Draft
 from agent.setup.render import render_configuration

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.configuration.document import read_document
+from agent.configuration.parsing.document import read_document
 from agent.setup.import_result import Keys
 from agent.setup.render import WIDTH, render_configuration
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.toolkit.capabilities import CAP_KILL, CAP_NET_ADMIN
+from agent.toolkit.system.capabilities import CAP_KILL, CAP_NET_ADMIN
 from agent.watchdog import guard, host, targets
 from agent.watchdog.deadline import NANOSECONDS, Moment, TargetKind
 from agent.watchdog.guard import Guard

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from agent.toolkit.clock import SystemClock
-from agent.toolkit.machine import boot_id as agents_boot_id
+from agent.toolkit.system.machine import boot_id as agents_boot_id
 from agent.watchdog import host
 from agent.watchdog.deadline import Moment
 from agent.watchdog.host import StderrLog, Supervisor

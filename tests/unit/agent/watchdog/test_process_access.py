@@ -20,7 +20,7 @@ from actions.redis.instance import Address, RedisInstance
 from agent.decision.view import ServiceState
 from agent.engines.postgres.reader import PostgresReader
 from agent.engines.service.adapter import is_running_elsewhere
-from agent.toolkit.capabilities import CAP_DAC_OVERRIDE, CAP_KILL, CAP_SETGID, CAP_SETUID, keep_only
+from agent.toolkit.system.capabilities import CAP_DAC_OVERRIDE, CAP_KILL, CAP_SETGID, CAP_SETUID, keep_only
 from agent.watchdog.deadline import Target, TargetKind
 from agent.watchdog.evidence import is_writable
 from agent.watchdog.process import kill_tree, service_pids, start_ticks

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.toolkit.kubernetes import Access, CredentialCommand
+from agent.toolkit.clients.kubernetes import Access, CredentialCommand
 from checks.base import RunLog
 from checks.cloudspace.cluster import ClusterClient, PollSettings
 from checks.cloudspace.credentials import ClusterAuth

@@ -17,8 +17,8 @@ from hypothesis import strategies as st
 from pydantic import SecretStr
 from yarl import URL
 
-from agent.toolkit.kubernetes import Access, CredentialCommand, in_cluster
-from agent.toolkit.tls import Tls
+from agent.toolkit.clients.kubernetes import Access, CredentialCommand, in_cluster
+from agent.toolkit.security.tls import Tls
 from checks.base import Level, RunLog, Status
 from checks.cloudspace.check import CloudspaceCheck, CloudspaceOptions
 from checks.cloudspace.kubeconfig import SIZE_LIMIT_BYTES, parse_kubeconfig, read_kubeconfig

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.toolkit.redis_client import ErrorReply, InvalidReply
+from agent.toolkit.clients.redis_client import ErrorReply, InvalidReply
 from checks.network import Reason
 from checks.redis.client import Refused, Target, explain, parse_url
 

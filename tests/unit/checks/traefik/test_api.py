@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 from pydantic import TypeAdapter
 
-from agent.toolkit.http_response import HttpResponse
+from agent.toolkit.clients.http_response import HttpResponse
 from checks.network import ProbeFailed, Reason, join_some
 from checks.traefik.api import entry_findings, parse, server_findings
 from checks.traefik.facts import Router, Service, State

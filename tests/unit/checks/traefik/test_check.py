@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 from pydantic import ValidationError
 
-from agent.toolkit.http_response import HttpResponse
+from agent.toolkit.clients.http_response import HttpResponse
 from checks.base import Level, Status
 from checks.findings import Cause, degraded, unhealthy, unknown
 from checks.traefik.check import TraefikCheck, TraefikOptions, _conclude, _is_draining

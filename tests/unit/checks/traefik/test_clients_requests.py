@@ -2,8 +2,8 @@ from __future__ import annotations
 
 import pytest
 
-from agent.toolkit.http_response import HttpResponse
-from agent.toolkit.tls import Tls
+from agent.toolkit.clients.http_response import HttpResponse
+from agent.toolkit.security.tls import Tls
 from checks.base import RunLog, Status
 from checks.http_client import HttpClient
 from checks.network import Progress

@@ -7,7 +7,7 @@ import pytest
 
 from agent.coordination.consul.access import Access, ConsulConfig
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.tls import Tls
+from agent.toolkit.security.tls import Tls
 
 HTTP = ("http://127.0.0.1:8500",)
 HTTPS = ("https://127.0.0.1:8501",)

@@ -18,7 +18,7 @@ from agent.coordination.consul.coordinator import ConsulCoordinator
 from agent.coordination.coordinator import Committed
 from agent.decision.transaction import Operation, Verb
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
-from agent.toolkit.tls import Tls as ClientTls
+from agent.toolkit.security.tls import Tls as ClientTls
 from tests.lab.servers.consul.consul import Acl, ConsulCluster, ConsulServer, Tls, free_loopback_addresses, loopback_cluster
 from tests.plugins.left_out import require_part
 from tests.plugins.steady_clock import LoopClock

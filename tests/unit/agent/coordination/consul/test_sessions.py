@@ -16,8 +16,8 @@ from agent.coordination.consul.coordinator import ConsulCoordinator
 from agent.coordination.consul.requests import create_session, session_exists
 from agent.coordination.consul.sessions import NAME_PREFIX, Sessions
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
-from agent.toolkit.machine import machine_id
-from agent.toolkit.processes import ProcessIdentity, current_process
+from agent.toolkit.system.machine import machine_id
+from agent.toolkit.system.processes import ProcessIdentity, current_process
 from tests.lab.servers.consul.consul import ConsulCluster, loopback_cluster
 from tests.plugins.left_out import require_part
 from tests.plugins.steady_clock import LoopClock

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.configuration.instances import Sentinel
+from agent.configuration.sections.instances import Sentinel
 from agent.engines.sentinel.failover_request import request_failover
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from tests.servers.misbehaving import answering, refused

@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from agent.configuration.instances import Sentinel
+from agent.configuration.sections.instances import Sentinel
 from agent.engines.sentinel.names import MemberNames
 from agent.engines.sentinel.rules import PollOutcome, SentinelView
 from agent.engines.sentinel.watch import SentinelWatch, login_of, parse_switch_master, view_of
+from agent.toolkit.clients.redis_client import load_redis
 from agent.toolkit.instant import Instant
-from agent.toolkit.redis_client import load_redis
 from checks.redis.client import Login
 from checks.sentinel.facts import InstanceFacts, SentinelFacts
 from tests.plugins.steady_clock import LoopClock

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from actions.base import ActionError, ActionTooLate, Guard
-from agent.configuration.instances import Service as ServiceSection
+from agent.configuration.sections.instances import Service as ServiceSection
 from agent.decision.view import ServiceState, ServiceView
 from agent.engines.contract import SupportsHealthChecks
 from agent.engines.service.adapter import ServiceAdapter

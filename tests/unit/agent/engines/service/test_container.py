@@ -14,7 +14,7 @@ from actions.base import ActionError
 from actions.docker_engine import DockerEngine
 from agent.engines.service.container import ServiceContainer, cgroup_of_process, default_cgroup
 from agent.engines.service.processes import MOUNTS, cgroup_root
-from agent.toolkit.docker_client import Container, ContainerState
+from agent.toolkit.clients.docker_client import Container, ContainerState
 
 CREATED = ContainerState.CREATED
 RUNNING = ContainerState.RUNNING

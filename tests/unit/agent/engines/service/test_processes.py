@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from actions.base import ActionError, Guard
-from agent.configuration.instances import Service as ServiceSection
+from agent.configuration.sections.instances import Service as ServiceSection
 from agent.decision.view import ServiceState
 from agent.engines.service.adapter import ServiceAdapter
 from agent.engines.service.processes import cgroup_of, target_of

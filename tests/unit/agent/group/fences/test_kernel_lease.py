@@ -14,10 +14,10 @@ import pytest
 from actions.base import ActionError
 from actions.netfilter import Netfilter, delete_table
 from actions.port import Port, PortFilter, PortFilterState
-from agent.configuration.coordination import Consul, Coordination
 from agent.configuration.group_spec import group_spec_of
 from agent.configuration.loader import parse
 from agent.configuration.model import Configuration
+from agent.configuration.sections.coordination import Consul, Coordination
 from agent.decision.group import FenceLayer
 from agent.decision.lease import HeldLease, LeaseState
 from agent.group.commands import lease as lease_writer

@@ -20,7 +20,7 @@ from agent.group.fences.watchdog_client import Armed, WatchdogClient
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import WatchdogError
 from agent.toolkit.instant import Instant
-from agent.toolkit.machine import boot_id
+from agent.toolkit.system.machine import boot_id
 from agent.watchdog import protocol
 from agent.watchdog.protocol import Acknowledged, Done, Greeting, HandOver, Refused, Reply, decode_request, encode
 from tests.polling import WAIT_LIMIT_S, eventually_async

@@ -14,7 +14,7 @@ import redis.asyncio as redis
 import trustme
 from redis.exceptions import AuthenticationError, ResponseError
 
-from agent.configuration.instances import Discovery
+from agent.configuration.sections.instances import Discovery
 from agent.demo.throwaway_postgres import free_port
 from agent.engines.redis.discovery import server as server_module
 from agent.engines.redis.discovery.server import DiscoveryServer

@@ -1,0 +1,1 @@
+"""The commands that command_table.py lists."""

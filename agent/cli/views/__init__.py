@@ -1,0 +1,1 @@
+"""Renders documents for a terminal."""

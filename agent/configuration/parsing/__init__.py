@@ -1,0 +1,1 @@
+"""Turns YAML into a validated model, with a line number for every error."""

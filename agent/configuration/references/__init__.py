@@ -1,0 +1,1 @@
+"""Validates what one section of the configuration refers to in another."""

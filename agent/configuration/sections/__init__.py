@@ -1,0 +1,1 @@
+"""The models of the sections that model.py combines."""

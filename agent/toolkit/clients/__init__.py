@@ -1,0 +1,1 @@
+"""The clients that checks, actions and coordinators share."""

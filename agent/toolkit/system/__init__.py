@@ -1,0 +1,1 @@
+"""The operating system: processes, programs, privileges and limits."""

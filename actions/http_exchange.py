@@ -55,7 +55,7 @@ async def exchange_in_session(
 ) -> HttpResponse:
     """Like `exchange`, but in an existing session, which reuses its connections."""
     async with _translate_errors(label, timeout_s):
-        context = await in_thread(request.tls.context, "tls") if request.url.lower().startswith("https:") else None
+        context = await in_thread(request.tls.context) if request.url.lower().startswith("https:") else None
         body = request.body.encode() or None
         return await fetch(session, request.method, request.url, data=body, headers=headers, ssl=context or True, proxy=request.proxy)
 
@@ -86,7 +86,7 @@ async def _translate_errors(label: str, timeout_s: float) -> AsyncIterator[None]
 async def read_headers(path: Path | None, timeout_s: float) -> Mapping[str, str]:
     """Like `load_headers`, without blocking the event loop."""
     async with _translate_errors(f"the disk of {path}", timeout_s):
-        return {} if path is None else await in_thread(lambda: load_headers(path), "file")
+        return {} if path is None else await in_thread(load_headers, path)
 
 
 def load_headers(path: Path | None) -> Mapping[str, str]:

@@ -13,6 +13,7 @@ from typing import Generic, TypeVar
 from actions.base import ActionError, ActionTimeout, Guard
 from actions.instance import Instance
 from actions.instance_process import identify_process
+from agent.toolkit.threads import in_thread
 from agent.watchdog.process import is_killed_but_blocked, kill_tree
 from agent.watchdog.process_access import NoProcessAccess, require_access
 
@@ -66,13 +67,13 @@ class InstanceAction(abc.ABC, Generic[ResultT]):
 
     async def _is_stopped(self) -> bool:
         """Return whether no process of the instance is left."""
-        return not await asyncio.to_thread(self._remaining)
+        return not await in_thread(self._remaining)
 
     async def _kill(self, budget_s: float) -> None:
         """Kill the instance and verify that no process is left. Raises ActionError if any remains after `budget_s`."""
-        await asyncio.to_thread(self._kill_processes, budget_s)
+        await in_thread(self._kill_processes, budget_s)
         try:
-            remaining = await asyncio.to_thread(self._remaining)
+            remaining = await in_thread(self._remaining)
         except NoProcessAccess:
             await asyncio.sleep(budget_s)  # as for a process that survives, because a failed fence is retried at once
             raise

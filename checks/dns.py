@@ -24,6 +24,7 @@ from pydantic import AfterValidator
 
 from agent.toolkit.option_types import Duration
 from agent.toolkit.text import clean
+from agent.toolkit.threads import in_thread
 from agent.toolkit.waiting import cancel_and_wait
 from checks.base import CheckOptions, Facts, Level, Measurement, Result, Unit
 from checks.findings import Cause, conclude, degraded, healthy, joined, unhealthy
@@ -146,7 +147,7 @@ db-name:
         if self.options.server is not None:
             return (_parse_server(self.options.server),)
         try:
-            resolver = await asyncio.to_thread(dns.resolver.Resolver)
+            resolver = await in_thread(dns.resolver.Resolver)
         except dns.resolver.NoResolverConfiguration:
             raise ProbeFailed(Reason.LOCAL, "this host has no name server in its resolv.conf") from None
         return tuple((str(server), PORT) for server in resolver.nameservers)

@@ -20,6 +20,7 @@ from pydantic import Field
 
 from agent.toolkit.connections import abort, first_reachable
 from agent.toolkit.text import as_suffix, clean
+from agent.toolkit.threads import in_thread
 from checks.base import CheckOptions, Facts, Level, Measurement, Result, Unit
 from checks.findings import Cause, Finding, healthy, unhealthy, unknown
 from checks.network import RESOLVER, HostPort, ProbeFailed, Progress, Reason, TargetCheck, split_address
@@ -123,7 +124,7 @@ orders:
 
     async def _start_tls(self, writer: asyncio.StreamWriter, progress: Progress) -> None:
         progress.enter("loading the CA certificates", local_reason=Reason.LOCAL)
-        context = await asyncio.to_thread(context_for, replace(self.options.client_tls, alpn=("h2",)))
+        context = await in_thread(context_for, replace(self.options.client_tls, alpn=("h2",)))
         progress.enter("making the TLS handshake")
         await writer.start_tls(context, server_hostname=split_address(self.options.address)[0])
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 from dataclasses import dataclass
 from time import time
@@ -13,6 +12,7 @@ from pydantic import SecretStr, model_validator
 from agent.toolkit.codec import CodecError, loads
 from agent.toolkit.cron import Cron, TimeZone, surrounding_times
 from agent.toolkit.option_types import AbsolutePath, Duration, DurationOrZero
+from agent.toolkit.threads import in_thread
 from agent.toolkit.units import format_duration, format_elapsed
 from checks.base import Check, CheckOptions, Facts, Level, Measurement, Result, RunLog, Unit
 from checks.findings import Cause, Finding, healthy, unhealthy, unknown
@@ -111,7 +111,7 @@ nightly-export:
             self.options.current_token()
         except ProbeFailed as error:
             return error.failure.finding.result()
-        last = await asyncio.to_thread(read_last_heartbeat, self.options.state_file)
+        last = await in_thread(read_last_heartbeat, self.options.state_file)
         if last is None:
             sentence = "cannot read the last heartbeat; the agent must run on this host, and its state directory must be accessible"
             return unknown(Cause.PROBE_FAILED, sentence).result()

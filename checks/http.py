@@ -327,6 +327,6 @@ def _content_type(body: str) -> str:
 async def _read_headers(path: Path, progress: Progress) -> Mapping[str, str]:
     progress.enter("reading headers_file", local_reason=Reason.LOCAL)
     try:
-        return await in_thread(lambda: read_headers_file(path), "file")
+        return await in_thread(read_headers_file, path)
     except ConfigurationError as error:
         raise ProbeFailed(Reason.LOCAL, f"headers_file: {error}") from None

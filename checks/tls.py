@@ -15,6 +15,7 @@ from typing import Any, ClassVar, Literal, NamedTuple
 from agent.toolkit.connections import abort
 from agent.toolkit.option_types import Duration
 from agent.toolkit.text import clean
+from agent.toolkit.threads import in_thread
 from checks.base import CheckOptions, Facts, Level, Measurement, Result, Unit
 from checks.findings import Cause, Finding, degraded, healthy, unhealthy
 from checks.network import POSTGRES_SSL_REQUEST, RESOLVER, HostPort, ProbeFailed, Progress, Reason, TargetCheck, split_address
@@ -93,7 +94,7 @@ certificate:
         """Make one TLS handshake for each server name, and return the result for the certificate chain that expires first."""
         if self._context is None:
             progress.enter("loading the CA certificates", local_reason=Reason.LOCAL)
-            self._context = await asyncio.to_thread(context_for, replace(self.options.client_tls, server_name=None))
+            self._context = await in_thread(context_for, replace(self.options.client_tls, server_name=None))
         progress.enter("resolving the host name", local_reason=Reason.UNRESOLVED)
         address = (await RESOLVER.resolve(self._host))[0]
         names = self.options.names or (self.options.tls_server_name or self._host,)

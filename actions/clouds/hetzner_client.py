@@ -40,7 +40,7 @@ class HetznerClient:
 
     async def request(self, method: str, path: str, key: str, model: type[T], body: object = None) -> T:
         """Send one request, and return the value of `key` in the response. Raises ActionError, NotFound and RateLimited."""
-        return await in_thread(lambda: self._request(method, path, key, model, body), "hetzner")
+        return await in_thread(self._request, method, path, key, model, body)
 
     def _request(self, method: str, path: str, key: str, model: type[T], body: object) -> T:
         token = read_credential("token_file", self._options.token_file, TOKEN_VARIABLE)

@@ -57,7 +57,7 @@ class HttpApi:
         from actions.http_exchange import Request, exchange_in_session  # noqa: PLC0415 - validating a configuration must not import aiohttp
         from agent.toolkit.clients.http_session import open_session  # noqa: PLC0415 - likewise
 
-        headers = {**await in_thread(self._headers, "file"), **({} if body is None else {"Content-Type": "application/json"})}
+        headers = {**await in_thread(self._headers), **({} if body is None else {"Content-Type": "application/json"})}
         target = f"{path}{'?' if query else ''}{urlencode(query or {})}"
         text = "" if body is None else json.dumps(body)
         session = self._session = self._session or open_session()

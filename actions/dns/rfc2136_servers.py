@@ -48,7 +48,7 @@ class ZoneServers:
 
     async def read_from(self, server: tuple[str, int], zone: str, keys: tuple[RecordKey, ...]) -> RecordSets:
         """Read records from the view that the key selects, which is the one that updates change."""
-        return await read_records(server, zone, keys, await in_thread(self._key, "file"))
+        return await read_records(server, zone, keys, await in_thread(self._key))
 
     async def write(self, changes: tuple[Change, ...]) -> None:
         """Apply all changes atomically on the primary. Raises ChangeRejected if the epoch's record has changed since it was read."""
@@ -71,7 +71,7 @@ class ZoneServers:
         self._require_success(await exchange(self.primary, update, UPDATE_TIMEOUT_S), list(record_sets))
 
     async def _new_update(self) -> dns.update.UpdateMessage:
-        return dns.update.UpdateMessage(self._zone, keyring=await in_thread(self._key, "file"))
+        return dns.update.UpdateMessage(self._zone, keyring=await in_thread(self._key))
 
     def _require_success(self, answer: dns.message.Message, keys: list[RecordKey]) -> None:
         if answer.rcode() != dns.rcode.NOERROR:

@@ -13,7 +13,6 @@ A group with `backups` has no restore_command. Its repositories are listed inste
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import re
 import signal
@@ -30,6 +29,7 @@ from actions.postgres.archive_history import History, segment_number
 from actions.postgres.instance import PostgresInstance
 from actions.postgres.process import process_title, processes_of, signal_server_process
 from actions.postgres.session import PostgresSession
+from agent.toolkit.threads import in_thread
 
 COPY_LABEL = "quorate member"
 """The label of base backups that rebuild a member. They are not kept, so they close no gap."""
@@ -56,16 +56,16 @@ class Gaps:
 async def close_gaps(instance: PostgresInstance, session: PostgresSession, timeline: int) -> Gaps:
     """Check and repair the archive of a primary on `timeline` once. Call it again while files are pending. Raises ActionError."""
     is_archiving, last_failed, segment_bytes = (await session.rows(ARCHIVER_QUERY))[0]
-    history = await asyncio.to_thread(files.read_history, instance.data_dir, timeline)
+    history = await in_thread(files.read_history, instance.data_dir, timeline)
     if not is_archiving or not history:
         return Gaps()
     audit = _Audit(instance, await configured_restore_command(instance, session), str(last_failed), int(segment_bytes))
     try:
         await audit.run(timeline, history)
-        audit.gaps.lost = await asyncio.to_thread(_persist_gap, instance.data_dir, timeline, audit.gaps.lost)
+        audit.gaps.lost = await in_thread(_persist_gap, instance.data_dir, timeline, audit.gaps.lost)
     except OSError as error:
         raise ActionError(f"cannot check the WAL archive: {error}") from error
-    await asyncio.to_thread(wake_archiver, instance.data_dir)
+    await in_thread(wake_archiver, instance.data_dir)
     return audit.gaps
 
 
@@ -100,7 +100,7 @@ class _Audit:
 
         Such files are left from when this member was last the primary, and another member may have archived them since.
         """
-        waiting = await asyncio.to_thread(lambda: sorted(path.stem for path in (self._wal_dir / "archive_status").glob("*.ready")))
+        waiting = await in_thread(lambda: sorted(path.stem for path in (self._wal_dir / "archive_status").glob("*.ready")))
         for name in [name for name in waiting if name < f"{timeline:08X}"][:MAX_SEGMENTS]:
             size = await self._archived_size(name)
             if size is not None and (name.endswith((".history", ".backup")) or size == self._segment_bytes):
@@ -113,7 +113,7 @@ class _Audit:
         if self._restore_command:
             if await self._archived_size(name) is None and await self._is_in_pg_wal(name):
                 await self._send(name)
-        elif await asyncio.to_thread(files.is_placeholder, self._instance.data_dir, number) and not await self._has_status(name, "done"):
+        elif await in_thread(files.is_placeholder, self._instance.data_dir, number) and not await self._has_status(name, "done"):
             if name == self._last_failed:
                 await self._withdraw(name)
                 self.gaps.lost = name
@@ -165,13 +165,13 @@ class _Audit:
         return self._sizes.get(name)
 
     async def _is_in_pg_wal(self, name: str) -> bool:
-        return await asyncio.to_thread((self._wal_dir / name).is_file)
+        return await in_thread((self._wal_dir / name).is_file)
 
     def _status_path(self, name: str, status: str) -> Path:
         return _status_file(self._instance.data_dir, name, status)
 
     async def _has_status(self, name: str, status: str) -> bool:
-        return await asyncio.to_thread(self._status_path(name, status).exists)
+        return await in_thread(self._status_path(name, status).exists)
 
     async def _send(self, name: str) -> None:
         """Mark a WAL file as ready for the archiver.
@@ -179,12 +179,12 @@ class _Audit:
         If the file has been archived in the meantime, the next check of the archive takes it out of the archiver's queue.
         """
         if name not in self.gaps.pending:
-            await asyncio.to_thread(_mark_ready, self._instance.data_dir, name)
+            await in_thread(_mark_ready, self._instance.data_dir, name)
             self.gaps.pending.append(name)
 
     async def _withdraw(self, name: str) -> None:
         with contextlib.suppress(FileNotFoundError):
-            await asyncio.to_thread(self._status_path(name, "ready").rename, self._status_path(name, "done"))
+            await in_thread(self._status_path(name, "ready").rename, self._status_path(name, "done"))
 
 
 def send_again(data_dir: Path, names: Iterable[str]) -> tuple[str, ...]:

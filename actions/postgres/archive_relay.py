@@ -29,6 +29,7 @@ from actions.postgres.archive_gaps import wake_archiver
 from actions.postgres.pgbackrest import PROGRAM, Stanza
 from actions.postgres.pgbackrest_config import Config
 from actions.postgres.process import find_leftovers, signal_server_process
+from agent.toolkit.threads import in_thread
 from agent.watchdog.process import runs_as_owner
 
 log = structlog.get_logger()
@@ -63,16 +64,16 @@ async def relay(stanza: Stanza, failed_file: str) -> None:
     limit_bytes = parse_size(options.get("archive-push-queue-max", ""))
     async with asyncio.TaskGroup() as tasks:
         senders = [tasks.create_task(_keep_sending(stanza, config, number, stored[number])) for number in numbers]
-        while await asyncio.to_thread(_is_stuck, data_dir, failed_file, limit_bytes):
+        while await in_thread(_is_stuck, data_dir, failed_file, limit_bytes):
             if all(failed_file in names for names in stored.values()):
                 break
             await asyncio.sleep(POLL_S)
         for sender in senders:
             sender.cancel()
-    await asyncio.to_thread(_restart_archiving, data_dir, failed_file)
+    await in_thread(_restart_archiving, data_dir, failed_file)
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(HANDOVER_S):
-            while await asyncio.to_thread(_is_stuck, data_dir, failed_file):  # noqa: ASYNC110 - another process changes it
+            while await in_thread(_is_stuck, data_dir, failed_file):  # noqa: ASYNC110 - another process changes it
                 await asyncio.sleep(POLL_S)
 
 
@@ -131,8 +132,8 @@ async def _send_waiting(stanza: Stanza, config: Config, number: int, stored: set
     """Keep sending the waiting files until one of them fails."""
     wal_dir = stanza.instance.data_dir / "pg_wal"
     while True:
-        for name in sorted(await asyncio.to_thread(files.waiting_for_archive, stanza.instance.data_dir) - stored):
-            if await asyncio.to_thread((wal_dir / name).is_file):
+        for name in sorted(await in_thread(files.waiting_for_archive, stanza.instance.data_dir) - stored):
+            if await in_thread((wal_dir / name).is_file):
                 await send(stanza, config, number, wal_dir / name)
                 stored.add(name)
         await asyncio.sleep(POLL_S)
@@ -162,7 +163,7 @@ async def _archiver_excluded(stanza: Stanza, config: Config, locks: list[Path]) 
     for _ in range(int(LOCK_TIMEOUT_S / LOCK_POLL_S)):
         with contextlib.ExitStack() as stack:
             is_locked = all(_lock(stack, lock, stanza.instance.data_dir) for lock in locks)
-            if not await asyncio.to_thread(_kill_async_archiver, pg_path) and is_locked:
+            if not await in_thread(_kill_async_archiver, pg_path) and is_locked:
                 yield
                 return
         await asyncio.sleep(LOCK_POLL_S)

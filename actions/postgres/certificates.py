@@ -42,7 +42,7 @@ async def unusable_certificate(instance: PostgresInstance, session: PostgresSess
     if not files or (await session.rows("SHOW ssl_passphrase_command"))[0][0]:
         return ""
     try:
-        await in_thread(Tls(verify=False, cert=files.get("ssl_cert_file"), key=files.get("ssl_key_file")).load, "TLS files")
+        await in_thread(Tls(verify=False, cert=files.get("ssl_cert_file"), key=files.get("ssl_key_file")).load)
     except TlsError as error:
         return str(error)
     return ""
@@ -63,7 +63,7 @@ class CertificateRenewal:
         files = tuple((await tls_files(self._instance, session)).values())
         if not files:
             return
-        signature, changed_wall_s = await in_thread(lambda: (signature_of(files), _last_change_wall_s(files)), "TLS files")
+        signature, changed_wall_s = await in_thread(lambda: (signature_of(files), _last_change_wall_s(files)))
         if self._seen is None:
             is_due = (await session.rows("SELECT pg_conf_load_time() < to_timestamp(%s)", (changed_wall_s,)))[0][0]
         else:

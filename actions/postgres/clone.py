@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 
 import psycopg
@@ -19,6 +18,7 @@ from actions.postgres.restore_source import Search, find_source
 from actions.postgres.restore_target import Target
 from actions.postgres.session import PostgresSession, error_summary, fetch, upstream_connection, with_deadline
 from actions.postgres.stage import Stage, Supervision
+from agent.toolkit.threads import in_thread
 
 log = structlog.get_logger()
 
@@ -54,11 +54,11 @@ class Clone(Copy):
         history = History(facts.timeline, facts.history)
         source = await find_source(self._stanza, Search(timeline=history, system_identifier=facts.system_identifier))
         replayed = await stage.restore(source, Target(lsn=max(source.backup.stop_lsn, source.last_segment * source.segment_bytes)))
-        if replayed.is_promoted or await asyncio.to_thread(external_directories.has_tablespaces, stage.instance.data_dir):
+        if replayed.is_promoted or await in_thread(external_directories.has_tablespaces, stage.instance.data_dir):
             raise ActionError("the restored copy cannot continue as a standby")
         await self._require_wal(facts, (source.last_segment + 1) * source.segment_bytes)  # the copy has all of the last segment
         await stage.stop()
-        await asyncio.to_thread(install.move_to_staging, self.instance, stage.instance.data_dir)
+        await in_thread(install.move_to_staging, self.instance, stage.instance.data_dir)
         log.info("clone.restored", backup=source.backup.label, repository=source.repository)
 
     async def _require_archiving(self) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import stat
 from pathlib import Path
@@ -13,6 +12,7 @@ from actions.base import ActionError
 from actions.ownership import set_path_mode
 from actions.postgres.instance import PostgresInstance
 from actions.postgres.offline import read_setting
+from agent.toolkit.threads import in_thread
 
 log = structlog.get_logger()
 
@@ -22,12 +22,12 @@ REJECTED_FOR_SECRETS = stat.S_IRWXG | stat.S_IRWXO
 
 async def correct_modes(instance: PostgresInstance) -> None:
     """Make the data directory and the TLS keys private, if they belong to the server's user. Postgres reports whatever is left."""
-    await asyncio.to_thread(_make_private, instance, instance.data_dir, REJECTED_FOR_DATA)
+    await in_thread(_make_private, instance, instance.data_dir, REJECTED_FOR_DATA)
     keys = [instance.tls.get("sslkey", "")]
     with contextlib.suppress(ActionError):
         keys.append(await read_setting(instance, "ssl_key_file"))
     for key in filter(None, keys):
-        await asyncio.to_thread(_make_private, instance, instance.data_dir / key, REJECTED_FOR_SECRETS)
+        await in_thread(_make_private, instance, instance.data_dir / key, REJECTED_FOR_SECRETS)
 
 
 def _make_private(instance: PostgresInstance, path: Path, rejected: int) -> None:

@@ -6,7 +6,6 @@ command line, so the server can follow or be promoted as usual, and its next ord
 
 from __future__ import annotations
 
-import asyncio
 import math
 from collections.abc import Mapping
 from types import MappingProxyType
@@ -21,6 +20,7 @@ from actions.postgres.process import current_postmaster
 from actions.postgres.recovery import is_locked, needs_more_wal
 from actions.postgres.session import PostgresSession
 from actions.postgres.settings import NO_TARGET, configured_target, read_recovery_status, wait_for_replay_end
+from agent.toolkit.threads import in_thread
 
 IN_RECOVERY = (ControlState.IN_ARCHIVE_RECOVERY, ControlState.SHUT_DOWN_IN_RECOVERY)
 
@@ -57,8 +57,8 @@ class StartIsolated(Start):
             await Stop(instance, self.session).apply(guard)
             self.extend_deadline()
         if self._finish_recovery and current_postmaster(data_dir) is None:
-            await asyncio.to_thread(self._require_startable)
-            await asyncio.to_thread(self._withdraw_from_archiver)
+            await in_thread(self._require_startable)
+            await in_thread(self._withdraw_from_archiver)
         postmaster = await super()._apply(guard)
         if (await self.session.rows("SHOW recovery_min_apply_delay"))[0][0] == "0":  # a delayed standby keeps its earlier state
             await wait_for_replay_end(instance, self.session, self.extend_deadline)
@@ -70,7 +70,7 @@ class StartIsolated(Start):
         The result is False for a running primary, which the `Start` action rejects later.
         """
         data_dir = self.instance.data_dir
-        if current_postmaster(data_dir) is None or await asyncio.to_thread(is_locked, data_dir):
+        if current_postmaster(data_dir) is None or await in_thread(is_locked, data_dir):
             return False
         try:
             if not (await read_recovery_status(self.session)).in_recovery:
@@ -78,7 +78,7 @@ class StartIsolated(Start):
         except ActionError:
             if self._finish_recovery and await needs_more_wal(self.instance):
                 return True
-        return not await asyncio.to_thread(is_isolated, data_dir)
+        return not await in_thread(is_isolated, data_dir)
 
     def _withdraw_from_archiver(self) -> None:
         """Mark the files in pg_wal as archived, so that the archiver does not send them.
@@ -93,12 +93,12 @@ class StartIsolated(Start):
         if not self._finish_recovery or not await needs_more_wal(self.instance):
             return await super()._needs_single_user_recovery()
         # Single-user mode replays only the control file's timeline. A start as a standby advances that, and the next attempt finishes.
-        return (await read_offline(self.instance)).timeline >= await asyncio.to_thread(files.newest_timeline, self.instance.data_dir)
+        return (await read_offline(self.instance)).timeline >= await in_thread(files.newest_timeline, self.instance.data_dir)
 
     async def _recover_single_user(self) -> None:
         await super()._recover_single_user()
         if self._finish_recovery:  # it has completed a segment that the last primary may have archived with other content
-            await asyncio.to_thread(files.mark_archived, self.instance.data_dir, self._to_archive)
+            await in_thread(files.mark_archived, self.instance.data_dir, self._to_archive)
 
     async def _refuse_unfinished_restore(self) -> None:
         if evidence := await self._unfinished_restore_evidence():
@@ -111,12 +111,12 @@ class StartIsolated(Start):
         """Return the evidence that the data has not reached the end of a restore, or an empty string if there is none."""
         data_dir = self.instance.data_dir
         for name in ("backup_label", files.RECOVERY_SIGNAL):
-            if await asyncio.to_thread((data_dir / name).exists):
+            if await in_thread((data_dir / name).exists):
                 return f"{name} exists"
         facts = await read_offline(self.instance)
         if facts.is_in_backup:
             return "the base backup is not consistent yet"
-        if facts.state not in IN_RECOVERY or await asyncio.to_thread(_was_run_by_quorate, self.instance):
+        if facts.state not in IN_RECOVERY or await in_thread(_was_run_by_quorate, self.instance):
             return ""
         target = await configured_target(self.instance)
         return target and f"it is still in recovery, with {target}"

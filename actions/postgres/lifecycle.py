@@ -57,6 +57,7 @@ from actions.postgres.saved_files import is_rewind_unfinished, make_private_dire
 from actions.postgres.server_log import start_error
 from actions.postgres.session import PostgresSession
 from actions.postgres.settings import NO_TARGET, read_recovery_status
+from agent.toolkit.threads import in_thread
 
 KILL_BUDGET_S = 5.0
 ISOLATED = "quorate.isolated"
@@ -124,7 +125,7 @@ class Start(PostgresAction[Process]):
     async def _apply(self, guard: Guard) -> Process:
         data_dir = self.instance.data_dir
         if current_postmaster(data_dir) is None:
-            await asyncio.to_thread(self._require_startable)
+            await in_thread(self._require_startable)
             if problem := await other_cluster_problem(self.instance):  # that one is not sealed, and no watchdog guards it
                 raise ActionError(f"cannot start Postgres: {problem}. Correct config_file")
             await guard.step("start")
@@ -137,13 +138,13 @@ class Start(PostgresAction[Process]):
                 leader = self._group.leader
                 self._settings["primary_conninfo"] = "" if leader is None else self.instance.starting_conninfo(leader)
                 self._is_stuck = leader is None
-            await asyncio.to_thread(self._prepare, single_user=single_user)
+            await in_thread(self._prepare, single_user=single_user)
             self._has_archive = self._has_archive and await self._may_use_archive()
             await _make_statistics_directory(self.instance)
             if single_user:
                 await guard.step("recover_alone")
                 await self._recover_single_user()
-                await asyncio.to_thread(unlock, data_dir)
+                await in_thread(unlock, data_dir)
             await self._launch()
         await poll_until(self._accepts_connections)
         if not (await read_recovery_status(self.session)).in_recovery:
@@ -164,12 +165,12 @@ class Start(PostgresAction[Process]):
         Such a server cannot replay the group's later timelines.
         """
         data_dir = self.instance.data_dir
-        if await asyncio.to_thread((data_dir / "backup_label").exists):  # the control file does not describe the data yet
+        if await in_thread((data_dir / "backup_label").exists):  # the control file does not describe the data yet
             return
         with contextlib.suppress(ActionError):  # the start itself reports what is wrong
             facts = await read_offline(self.instance)
-            await asyncio.to_thread(remove_unreachable_segments, data_dir, facts.timeline, facts.at_least_lsn)
-            local_timeline = await asyncio.to_thread(newest_timeline, data_dir)
+            await in_thread(remove_unreachable_segments, data_dir, facts.timeline, facts.at_least_lsn)
+            local_timeline = await in_thread(newest_timeline, data_dir)
             fork_lsn = self._group.safe_beyond.get(local_timeline)
             if fork_lsn is None or local_timeline >= max(self._group.timelines, default=0):
                 return
@@ -213,7 +214,7 @@ class Start(PostgresAction[Process]):
 
         It may not if the archive hangs, or ends in a timeline that the group may never have had, such as that of a test restore.
         """
-        local_timeline = await asyncio.to_thread(newest_timeline, self.instance.data_dir)
+        local_timeline = await in_thread(newest_timeline, self.instance.data_dir)
         try:
             command = await read_setting(self.instance, "restore_command")
             latest = await latest_timeline(self.instance, command, local_timeline) if command else local_timeline
@@ -241,7 +242,7 @@ class Start(PostgresAction[Process]):
         instance = self.instance
         settings = {**self._options, **({} if self._has_archive else NO_ARCHIVE), **extra_settings}
         environment = {STARTED_AS: stream_name(instance.node)}
-        if await asyncio.to_thread(ParameterFiles(instance).sets, "cluster_name"):
+        if await in_thread(ParameterFiles(instance).sets, "cluster_name"):
             environment["PGAPPNAME"] = stream_name(instance.node)
         else:
             settings["cluster_name"] = stream_name(instance.node)
@@ -255,7 +256,7 @@ class Start(PostgresAction[Process]):
         try:
             while not (await asyncio.wait({starting}, timeout=ARCHIVE_POLL_S))[0]:
                 await self._report_progress()
-                if self._has_archive and await asyncio.to_thread(restore_command_age_s, instance.data_dir) > START_RESTORE_TIMEOUT_S:
+                if self._has_archive and await in_thread(restore_command_age_s, instance.data_dir) > START_RESTORE_TIMEOUT_S:
                     self._has_archive = False
                     await stop_starting_server(instance)
                     return await self._start_server(extra_settings)
@@ -266,7 +267,7 @@ class Start(PostgresAction[Process]):
     async def _report_progress(self) -> None:
         if self._on_progress is None:
             return
-        title = await asyncio.to_thread(startup_title, self.instance.data_dir)
+        title = await in_thread(startup_title, self.instance.data_dir)
         if title not in self._seen_titles:  # a server that lacks WAL alternates between a few titles
             self._seen_titles.add(title)
             self.extend_deadline()
@@ -294,10 +295,10 @@ async def restart_reason(instance: PostgresInstance, group: GroupHistory) -> str
         return ""
     if await needs_single_user_recovery(instance, group.safe_beyond):
         return "Postgres must finish crash recovery in single-user mode before it accepts connections"
-    source = (await asyncio.to_thread(read_role_settings, instance.data_dir))["primary_conninfo"]
+    source = (await in_thread(read_role_settings, instance.data_dir))["primary_conninfo"]
     if group.leader is None or source in (instance.starting_conninfo(group.leader), instance.primary_conninfo(group.leader)):
         return ""
-    if await asyncio.to_thread(is_isolated, instance.data_dir):
+    if await in_thread(is_isolated, instance.data_dir):
         return ""
     return f"Postgres needs WAL from {group.leader.node} before it accepts connections"
 
@@ -362,12 +363,12 @@ class Stop(PostgresAction[OfflineFacts]):
     async def _shut_down_with(self, postmaster: Process, signum: signal.Signals) -> bool:
         """Signal the postmaster, and return whether the server exited in time or at least has nothing left to write or send."""
         data_dir = self.instance.data_dir
-        unrelated_pids = await asyncio.to_thread(unrelated_processes, postmaster, data_dir)
+        unrelated_pids = await in_thread(unrelated_processes, postmaster, data_dir)
         if not signal_process(postmaster, signum):
             return True
         try:
             async with asyncio.timeout(self.instance.stop_timeout_s):
-                await poll_until(lambda: asyncio.to_thread(_is_shut_down, postmaster, data_dir, unrelated_pids))
+                await poll_until(lambda: in_thread(_is_shut_down, postmaster, data_dir, unrelated_pids))
         except TimeoutError:
             return False
         with contextlib.suppress(TimeoutError):
@@ -399,8 +400,8 @@ async def stop_starting_server(instance: PostgresInstance) -> None:
     data_dir = instance.data_dir
     if (postmaster := current_postmaster(data_dir)) is not None:
         signal_process(postmaster, signal.SIGINT)
-        await poll_until(lambda: asyncio.to_thread(lambda: current_postmaster(data_dir) is None))
-    for pid in await asyncio.to_thread(processes_of, data_dir):
+        await poll_until(lambda: in_thread(lambda: current_postmaster(data_dir) is None))
+    for pid in await in_thread(processes_of, data_dir):
         signal_server_process(pid, data_dir, signal.SIGKILL)
     await wait_until_gone(data_dir, frozenset())
 
@@ -426,7 +427,7 @@ class Seal(PostgresAction[None]):
 
     async def _apply(self, guard: Guard) -> None:
         await guard.step("seal")
-        await asyncio.to_thread(seal, self.instance.data_dir)
+        await in_thread(seal, self.instance.data_dir)
 
 
 class Unseal(PostgresAction[None]):
@@ -436,4 +437,4 @@ class Unseal(PostgresAction[None]):
         if (await read_recovery_status(self.session)).in_recovery:
             raise ActionError("cannot remove standby.signal from a standby: it would accept writes after a restart")
         await guard.step("unseal")
-        await asyncio.to_thread(unseal, self.instance.data_dir)
+        await in_thread(unseal, self.instance.data_dir)

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import asyncio
-
 from actions.postgres.commands import ProgramResult, run
 from actions.postgres.files import newest_timeline, read_history
 from actions.postgres.instance import PostgresInstance
 from agent.toolkit.text import format_lsn
+from agent.toolkit.threads import in_thread
 
 WALDUMP_TIMEOUT_S = 10.0
 WINDOW_BYTES = 16 << 20
@@ -23,15 +22,15 @@ async def run_waldump(instance: PostgresInstance, timeline: int, start_lsn: int,
 
 async def reaches(instance: PostgresInstance, timeline: int, redo_lsn: int, lsn: int) -> bool:
     """Return whether there is valid WAL up to `lsn`. `redo_lsn` is where recovery begins. Raises ActionError."""
-    history = await asyncio.to_thread(read_history, instance.data_dir, timeline)
+    history = await in_thread(read_history, instance.data_dir, timeline)
     start_lsn = max(redo_lsn, lsn - WINDOW_BYTES, *(switch_lsn for _, switch_lsn in history))
     return start_lsn >= lsn or (await run_waldump(instance, timeline, start_lsn, "-e", format_lsn(lsn), "--quiet")).code == 0
 
 
 async def ends_at(instance: PostgresInstance, lsn: int) -> bool:
     """Return whether no complete record follows `lsn`. Raises ActionError."""
-    timeline = await asyncio.to_thread(newest_timeline, instance.data_dir)
-    history = await asyncio.to_thread(read_history, instance.data_dir, timeline)
+    timeline = await in_thread(newest_timeline, instance.data_dir)
+    history = await in_thread(read_history, instance.data_dir, timeline)
     if history and lsn < history[-1][1]:
         return False
     result = await run_waldump(instance, timeline, lsn, "-n", "1")

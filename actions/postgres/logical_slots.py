@@ -7,7 +7,6 @@ the slots of the members in synchronous_standby_names and changes with it, so it
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 
 import psycopg
@@ -16,6 +15,7 @@ from actions.postgres.files import LOGICAL_SLOT_MARKER, LOGICAL_SLOT_SETTINGS, r
 from actions.postgres.instance import PostgresInstance, slot_name, stream_name
 from actions.postgres.session import PostgresSession
 from actions.postgres.settings import reset_settings
+from agent.toolkit.threads import in_thread
 
 # Before 17.6, sync_replication_slots with another wal_level stops a standby. Before 17.7, a missing slot makes the list invalid.
 _EXISTING_SLOTS_QUERY = """
@@ -45,7 +45,7 @@ async def wanted_settings(instance: PostgresInstance, session: PostgresSession, 
 
 async def remove_settings(instance: PostgresInstance, session: PostgresSession) -> None:
     """Remove the settings if quorate has made them. A list of slots that nothing updates would stall the consumers."""
-    if LOGICAL_SLOT_MARKER in await asyncio.to_thread(read_explicit_settings, instance.data_dir):
+    if LOGICAL_SLOT_MARKER in await in_thread(read_explicit_settings, instance.data_dir):
         await reset_settings(instance, session, LOGICAL_SLOT_SETTINGS)
 
 

@@ -179,7 +179,7 @@ class Stanza:
 
     async def read_config(self) -> Config:
         try:
-            return await asyncio.to_thread(read_config, self.config, self.name)
+            return await in_thread(read_config, self.config, self.name)
         except OSError as error:
             raise NoConfig(f"cannot read pgBackRest's configuration {error.filename}: {error.strerror}") from error
 
@@ -196,7 +196,7 @@ class Stanza:
             version = await self.version()
         except ActionError as error:
             return [(str(error), example(self.instance, self.name) if isinstance(error, NoConfig) else ())]
-        return await asyncio.to_thread(config.problems, self.instance, version, from_standby=from_standby)
+        return await in_thread(config.problems, self.instance, version, from_standby=from_standby)
 
     async def repository_numbers(self) -> tuple[int, ...]:
         """Return the repository numbers from the configuration. `info` is not used, because it would wait for an unresponsive one."""
@@ -211,7 +211,7 @@ class Stanza:
             directory = (await self.read_config()).directory(number)
             if directory is not None:
                 async with asyncio.timeout(STATFS_TIMEOUT_S):
-                    free_bytes = (await in_thread(lambda: shutil.disk_usage(directory))).free
+                    free_bytes = (await in_thread(shutil.disk_usage, directory)).free
                 if free_bytes < MIN_FREE_BYTES:
                     remedy = "enlarge it, or lower the retention and run pgbackrest expire"
                     return f"the file system of {directory} is full ({size_text(free_bytes)} free); {remedy}"
@@ -221,7 +221,7 @@ class Stanza:
         """Read a repository's status. Errors are returned in `Repository.problem` instead of being raised."""
         try:
             output = await self.run("info", "--output=json", f"--repo={number}", timeout_s=READ_TIMEOUT_S, output=Tail(8 << 20))
-            return await asyncio.to_thread(self._parse_repository, number, output)
+            return await in_thread(self._parse_repository, number, output)
         except ActionError as error:
             return Repository(number, str(error))
 
@@ -265,7 +265,7 @@ class Stanza:
         """Return the complete WAL segments and the history files in the archive or in one `directory` of it, each with its time."""
         path = self._archive_path(repository)
         output = await self._list(repository, _ARCHIVE_TOO_LARGE, *((f"{path}/{directory}",) if directory else (path, "--recurse")))
-        return await asyncio.to_thread(_parse_archive_listing, output)
+        return await in_thread(_parse_archive_listing, output)
 
     async def archive_root(self, repository: Repository) -> tuple[set[str], dict[str, float]]:
         """Return the names of the archive's directories, and its history files as `archived` does."""
@@ -275,13 +275,13 @@ class Stanza:
     async def backup_directories(self, repository: Repository) -> set[str]:
         """Return the names in the stanza's backup directory, which include the label of each backup that has any file."""
         output = await self._list(repository, "there are too many backups to check; lower repo-retention-full", f"backup/{self.name}")
-        return set(await asyncio.to_thread(_parse_listing, output, _size))
+        return set(await in_thread(_parse_listing, output, _size))
 
     async def backup_file_sizes(self, repository: Repository, label: str) -> dict[str, int]:
         """Return the size of each file in a backup's directory, by its path there."""
         too_large = f"backup {label} has too many files to check; set repo-bundle=y"
         output = await self._list(repository, too_large, f"backup/{self.name}/{label}", "--recurse")
-        return await asyncio.to_thread(_parse_listing, output, _size)
+        return await in_thread(_parse_listing, output, _size)
 
     async def _list(self, repository: Repository, too_large: str, *arguments: str) -> str:
         listing = Tail(MAX_LISTING_BYTES)

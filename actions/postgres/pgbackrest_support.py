@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import tempfile
 from pathlib import Path
@@ -11,6 +10,7 @@ from actions.base import ActionError
 from actions.ownership import set_path_owner
 from actions.postgres.commands import run_as_owner
 from actions.postgres.pgbackrest import READ_TIMEOUT_S, Stanza
+from agent.toolkit.threads import in_thread
 
 UNSUPPORTED_VERSION_CODE = 46
 
@@ -22,7 +22,7 @@ async def support_problem(stanza: Stanza) -> str:
     """
     instance = stanza.instance
     with contextlib.suppress(ActionError, OSError), tempfile.TemporaryDirectory(prefix="quorate-") as scratch:
-        await asyncio.to_thread(set_path_owner, Path(scratch), instance.owner_uid)
+        await in_thread(set_path_owner, Path(scratch), instance.owner_uid)
         paths = (f"--pg1-path={instance.data_dir}", f"--repo1-path={scratch}", f"--lock-path={scratch}")
         command = Stanza(instance, stanza.name).command("--no-config", "--log-level-file=off", "--no-online", *paths, "stanza-create")
         if (await run_as_owner(instance, command, READ_TIMEOUT_S)).code == UNSUPPORTED_VERSION_CODE:

@@ -24,6 +24,7 @@ from actions.instance_process import (
 )
 from actions.postgres.files import read_bytes
 from actions.postgres.instance import STARTED_AS, stream_name
+from agent.toolkit.threads import in_thread
 from agent.watchdog.evidence import STATUS_LINE, require_no_hidden_postgres
 from agent.watchdog.process import runs_as_owner
 from agent.watchdog.process_access import inspect
@@ -68,7 +69,7 @@ async def wait_until_gone(data_dir: Path, ignored_pids: frozenset[int]) -> None:
     """Wait until only `ignored_pids` are left in the data directory. The caller enforces the deadline."""
 
     async def is_gone() -> bool:
-        return ignored_pids.issuperset(await asyncio.to_thread(processes_of, data_dir))
+        return ignored_pids.issuperset(await in_thread(processes_of, data_dir))
 
     await poll_until(is_gone)
 

@@ -25,6 +25,7 @@ from actions.postgres.settings import (
     reject_recovery_target,
 )
 from actions.postgres.sync_names import BUSY_CHECKPOINTER, CommitWaits
+from agent.toolkit.threads import in_thread
 
 UNDO_BUDGET_S = 1.0
 OPTIONAL_WAIT_S = 0.2
@@ -91,13 +92,13 @@ class Promote(PostgresAction[PromotionResult]):
         if was_standby:
             await reject_recovery_target(self.instance, self.session)
             await guard.step("place_history")
-            await asyncio.to_thread(files.create_placeholders, self.instance.data_dir, self._highest_timeline)
+            await in_thread(files.create_placeholders, self.instance.data_dir, self._highest_timeline)
             await guard.step("promote")
             await self._promote(guard)
         await guard.step("seal")
-        await asyncio.to_thread(files.seal, self.instance.data_dir)
+        await in_thread(files.seal, self.instance.data_dir)
         await self._check_permission_or_kill(guard)
-        await asyncio.to_thread(write_primary_marker, self.instance)
+        await in_thread(write_primary_marker, self.instance)
         return replace(await read_promoted(self.instance, self.session), waited_from_start=was_standby and do_commits_wait)
 
     async def _set_sync_names(self) -> bool:
@@ -118,7 +119,7 @@ class Promote(PostgresAction[PromotionResult]):
         self._is_requested = True
         self._timeout_reason = "replay of the received WAL did not finish"
         stop = threading.Event()
-        sealing = asyncio.ensure_future(asyncio.to_thread(files.reseal_when_removed, self.instance.data_dir, stop))
+        sealing = asyncio.ensure_future(in_thread(files.reseal_when_removed, self.instance.data_dir, stop))
         try:
             await with_deadline(
                 connection, fetch(connection, "SELECT pg_wal_replay_resume(), pg_promote(false)"), self.instance.query_timeout_s
@@ -165,6 +166,6 @@ async def read_promoted(instance: PostgresInstance, session: PostgresSession) ->
     """Return a primary's timeline and its switch point, from the history file that Postgres wrote."""
     rows = await session.rows("SELECT ('x' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8))::bit(32)::int")
     timeline = int(rows[0][0])
-    history = await asyncio.to_thread(files.read_history, instance.data_dir, timeline)
+    history = await in_thread(files.read_history, instance.data_dir, timeline)
     parent, switch_lsn = history[-1] if history else (0, 0)
     return PromotionResult(timeline, parent, switch_lsn)

@@ -14,7 +14,6 @@ other member gets the WAL that it waits for from the leader.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 from collections.abc import Mapping
 from pathlib import Path
@@ -29,6 +28,7 @@ from actions.postgres.files import SEAL, newest_timeline, read_auto_conf, read_b
 from actions.postgres.instance import PostgresInstance
 from actions.postgres.offline import ControlState, OfflineFacts, read_offline
 from agent.toolkit.text import format_lsn
+from agent.toolkit.threads import in_thread
 
 LOCK_SETTING = "superuser_reserved_connections = 262143 # quorate: its recovery is not finished, and nobody else may start it"
 """This exceeds any max_connections, so the server refuses to start. Single-user mode ignores it."""
@@ -72,9 +72,9 @@ async def needs_single_user_recovery(instance: PostgresInstance, safe_beyond: Ma
     It needs that if it would never accept connections when started as a standby. Call this before changing the data directory. Unless this
     node was the primary, the local WAL must reach the LSN that `safe_beyond` gives for its timeline.
     """
-    is_primary = await asyncio.to_thread(was_primary, instance)
-    timeline = await asyncio.to_thread(newest_timeline, instance.data_dir)
-    if not is_primary and (timeline not in safe_beyond or await asyncio.to_thread((instance.data_dir / "backup_label").exists)):
+    is_primary = await in_thread(was_primary, instance)
+    timeline = await in_thread(newest_timeline, instance.data_dir)
+    if not is_primary and (timeline not in safe_beyond or await in_thread((instance.data_dir / "backup_label").exists)):
         return False
     with contextlib.suppress(ActionError):  # on an error, it is started normally
         facts = await read_offline(instance)
@@ -87,7 +87,7 @@ async def needs_more_wal(instance: PostgresInstance) -> bool:
     """Return whether a standby may refuse connections until it receives WAL: after a large transaction, a rewind or a base backup."""
     with contextlib.suppress(ActionError):
         facts = await read_offline(instance)
-        is_unfinished = facts.is_in_backup or await asyncio.to_thread((instance.data_dir / "backup_label").exists)
+        is_unfinished = facts.is_in_backup or await in_thread((instance.data_dir / "backup_label").exists)
         return is_unfinished or await _had_subtransaction_overflow(instance, facts)
     return False
 
@@ -137,7 +137,7 @@ async def recover_single_user(instance: PostgresInstance) -> None:
     arguments = ["--single", "-D", str(data_dir), *config, "-c", "synchronous_standby_names=", instance.database]
     (data_dir / SEAL).unlink(missing_ok=True)
     try:
-        server = await asyncio.to_thread(launch, instance, "postgres", *arguments)
+        server = await in_thread(launch, instance, "postgres", *arguments)
 
         async def has_exited() -> bool:
             return server.poll() is not None
@@ -147,7 +147,7 @@ async def recover_single_user(instance: PostgresInstance) -> None:
 
         await poll_until(has_read_seal)
     finally:
-        await asyncio.to_thread(seal, data_dir)
+        await in_thread(seal, data_dir)
     await poll_until(has_exited)
     if (await read_offline(instance)).state is not ControlState.SHUT_DOWN:
         raise ActionError(f"crash recovery in single-user mode did not finish; see {instance.log_file}")

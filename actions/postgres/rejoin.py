@@ -54,6 +54,7 @@ from agent.toolkit.files import sync_directory
 from agent.toolkit.system.mounts import missing_mount
 from agent.toolkit.system.program import Tail
 from agent.toolkit.text import format_lsn, size_text
+from agent.toolkit.threads import in_thread
 
 WRITE_MARKERS = (b"need to copy", b"%) copied")
 """pg_rewind prints the first just before it starts writing, and the second once a second. After half an hour, only that is buffered."""
@@ -147,12 +148,12 @@ class Rewind(_Rejoin):
         await self._wait_for_checkpoint(facts)
         await self._require_primary()  # again, because the replay takes time, and pg_rewind accepts a standby as its source
         await guard.step("rewind")
-        await asyncio.to_thread(saved_files.save_own_files, instance.data_dir, instance.config_file)
+        await in_thread(saved_files.save_own_files, instance.data_dir, instance.config_file)
         await self._rewind()
         await guard.step("settings")
-        await asyncio.to_thread(self._restore_configuration, facts)
+        await in_thread(self._restore_configuration, facts)
         await self._require_upstream_wal(facts)
-        await asyncio.to_thread(saved_files.discard_saved_files, instance.data_dir)
+        await in_thread(saved_files.discard_saved_files, instance.data_dir)
         await self._start_and_follow(facts, guard)
 
     async def _was_shut_down_cleanly(self) -> bool:
@@ -215,7 +216,7 @@ class Rewind(_Rejoin):
                 return ()
             if instance.config_file in (None, instance.data_dir / MAIN_CONFIG):
                 return ("--restore-target-wal",)
-            if await asyncio.to_thread(files.major_version, instance.data_dir) >= 15:
+            if await in_thread(files.major_version, instance.data_dir) >= 15:
                 return ("--restore-target-wal", f"--config-file={instance.config_file}")
         return ()
 
@@ -230,7 +231,7 @@ class Rewind(_Rejoin):
         has_wal = True
         with contextlib.suppress(ActionError, psycopg.Error):  # only a definite answer justifies a new base backup
             if not await read_setting(self.instance, "restore_command"):
-                lsn = await asyncio.to_thread(files.first_missing_lsn, self.instance.data_dir)
+                lsn = await in_thread(files.first_missing_lsn, self.instance.data_dir)
                 timeline = next((number for number, switch_lsn in facts.history if lsn < switch_lsn), facts.timeline)
                 login = self.instance.replication
                 async with upstream_connection(self.instance, self.upstream, login, replication=True) as connection:
@@ -256,16 +257,16 @@ class Copy(_Rejoin):
 
     async def _apply(self, guard: Guard) -> None:
         instance = self.instance
-        if mount := await asyncio.to_thread(missing_mount, instance.data_dir):
+        if mount := await in_thread(missing_mount, instance.data_dir):
             raise ActionError(f"{mount} is in /etc/fstab but is not mounted, so no base backup is written to {instance.data_dir}. Mount it")
-        await asyncio.to_thread(refuse_nested_cluster, instance.data_dir)
-        await asyncio.to_thread(_make_parents, instance.data_dir, instance.owner_uid)
+        await in_thread(refuse_nested_cluster, instance.data_dir)
+        await in_thread(_make_parents, instance.data_dir, instance.owner_uid)
         for program in ("pg_rewind", "pg_basebackup"):
             await kill_leftovers(program, instance.data_dir)
             await kill_leftovers(program, staging_directory(instance.data_dir))
         must_discard = False
         await self._require_primary()
-        if not await asyncio.to_thread(is_swap_unfinished, instance.data_dir):
+        if not await in_thread(is_swap_unfinished, instance.data_dir):
             must_discard = await self._check_disk_space(may_discard=True)  # before anything is stopped
             await self._external_directories()
         await guard.step("stop")
@@ -275,13 +276,13 @@ class Copy(_Rejoin):
             await self._require_primary()  # again, because a stop takes time
             self._begin_phase("deleting")
             await guard.step("discard")
-            await asyncio.to_thread(discard, instance.data_dir)
-        if not await asyncio.to_thread(is_swap_unfinished, instance.data_dir):
+            await in_thread(discard, instance.data_dir)
+        if not await in_thread(is_swap_unfinished, instance.data_dir):
             await guard.step("fetch")
             await self._fetch()
-            await asyncio.to_thread(self._finish_copy, facts)
+            await in_thread(self._finish_copy, facts)
         await guard.step("swap")
-        await asyncio.to_thread(swap, instance.data_dir)
+        await in_thread(swap, instance.data_dir)
         await self._start_and_follow(facts, guard)
 
     async def _stop(self, guard: Guard) -> None:
@@ -301,13 +302,13 @@ class Copy(_Rejoin):
             for location, directory in tablespaces.items()
         ]
         new_directories = [*tablespaces.values()] if wal is None else [*tablespaces.values(), wal]
-        staging = await asyncio.to_thread(make_staging, instance.data_dir, instance.owner_uid, new_directories)
+        staging = await in_thread(make_staging, instance.data_dir, instance.owner_uid, new_directories)
         source = instance.remote_conninfo(self.upstream, instance.replication, None)
         arguments = ["-D", str(staging), "-d", source, "-w", "-X", "stream", "-c", "fast", "-R", "-l", COPY_LABEL, "--progress", *options]
         arguments += [] if wal is None else [f"--waldir={wal}"]
         result = await self._run_basebackup(*arguments)
         if result.code != 0 and "replication slot" in result.output:
-            await asyncio.to_thread(make_staging, instance.data_dir, instance.owner_uid, new_directories)
+            await in_thread(make_staging, instance.data_dir, instance.owner_uid, new_directories)
             result = await self._run_basebackup(*arguments, "--no-slot")
         if result.code != 0:
             raise ActionError(f"pg_basebackup failed: {result.error_line}")
@@ -348,16 +349,14 @@ class Copy(_Rejoin):
         instance = self.instance
         data_dir = self.instance.data_dir
         needed = await self._upstream_size_bytes() + SPARE_BYTES
-        await asyncio.to_thread(shutil.rmtree, staging_directory(data_dir), ignore_errors=True)
+        await in_thread(shutil.rmtree, staging_directory(data_dir), ignore_errors=True)
         directory = backup_volume(data_dir)
         free = shutil.disk_usage(directory).free
-        may_discard = may_discard and not await asyncio.to_thread(replaced_data.is_protected, data_dir)
+        may_discard = may_discard and not await in_thread(replaced_data.is_protected, data_dir)
         if free >= needed:
             return may_discard and self._deletes_first
         shortage = f"not enough disk space for a base backup in {directory}: {size_text(free)} free, {size_text(needed)} needed"
-        can_fit = may_discard and (
-            free + await asyncio.to_thread(tables_bytes, data_dir) + await asyncio.to_thread(_wal_bytes, data_dir) >= needed
-        )
+        can_fit = may_discard and (free + await in_thread(tables_bytes, data_dir) + await in_thread(_wal_bytes, data_dir) >= needed)
         if not can_fit:
             raise ActionError(f"{shortage}. Free some space or enlarge the volume")
         if not self._deletes_first and not await self._is_redundant():
@@ -382,7 +381,7 @@ class Copy(_Rejoin):
                 return False
             local_position = await final_position(instance, self.session, self.extend_deadline)
             facts = await query_upstream(instance, self.upstream)
-            history = await asyncio.to_thread(files.read_history, instance.data_dir, local_position.timeline)
+            history = await in_thread(files.read_history, instance.data_dir, local_position.timeline)
             is_ancestor = history == facts.history[: len(history)] and not divergence_reason(local_position, self.upstream, facts)
             if system_identifier != facts.system_identifier or not is_ancestor:
                 return False

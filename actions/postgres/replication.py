@@ -40,6 +40,7 @@ from actions.postgres.settings import (
 )
 from actions.postgres.slots import drop_slots
 from agent.toolkit.text import format_lsn
+from agent.toolkit.threads import in_thread
 
 RECEIVER_POLLS = 60
 """How many times `is_done` polls, POLL_S apart. A receiver that is writing or flushing is briefly not in its main loop's wait."""
@@ -100,9 +101,9 @@ class StopReceiving(PostgresAction[FinalPosition]):
         except ArchiveHangs:
             await self._restart(guard, has_archive=False)
         reached_lsn = (await read_recovery_status(self.session)).position_lsn
-        await asyncio.to_thread(files.complete_first_segment, self.instance.data_dir, reached_lsn)
+        await in_thread(files.complete_first_segment, self.instance.data_dir, reached_lsn)
         position = await self._position()
-        unreached_timelines = await asyncio.to_thread(files.unreached_timelines, self.instance.data_dir, position.timeline, position.lsn)
+        unreached_timelines = await in_thread(files.unreached_timelines, self.instance.data_dir, position.timeline, position.lsn)
         if unreached_timelines:
             await self._restart(guard, unreached_timelines)
             position = await self._position()
@@ -115,7 +116,7 @@ class StopReceiving(PostgresAction[FinalPosition]):
         """Restart the server without the history files of `unreached_timelines`. The deadline is extended for the replay at startup."""
         self._is_restarting = True
         await Stop(self.instance, self.session).apply(guard)
-        await asyncio.to_thread(files.remove_history_files, self.instance.data_dir, unreached_timelines)
+        await in_thread(files.remove_history_files, self.instance.data_dir, unreached_timelines)
         self.extend_deadline()
         await Start(self.instance, self.session, has_archive=has_archive).apply(guard)
 
@@ -141,7 +142,7 @@ async def final_position(
     lsn = status.position_lsn
     if lsn > status.replayed_lsn and await has_replayed_all(instance, session, archive_polls):
         lsn = (await read_recovery_status(session)).replayed_lsn
-    return FinalPosition(await asyncio.to_thread(files.newest_timeline, instance.data_dir), lsn)
+    return FinalPosition(await in_thread(files.newest_timeline, instance.data_dir), lsn)
 
 
 # ------------------------------------------------------------------ the upstream
@@ -276,7 +277,7 @@ class Follow(PostgresAction[None]):
         self._stalled_reloads = 0
 
     async def is_done(self) -> bool:
-        settings = await asyncio.to_thread(files.read_role_settings, self.instance.data_dir)
+        settings = await in_thread(files.read_role_settings, self.instance.data_dir)
         if settings["primary_conninfo"] != self.instance.primary_conninfo(self.upstream):
             return False
         for _ in range(RECEIVER_POLLS):
@@ -298,7 +299,7 @@ class Follow(PostgresAction[None]):
             return
         await guard.step("follow")
         await self._skip_partial_record(facts, guard)
-        await asyncio.to_thread(self._prepare)
+        await in_thread(self._prepare)
         settings = {"primary_conninfo": self.instance.primary_conninfo(self.upstream), "primary_slot_name": facts.slot}
         await change_settings(self.instance, self.session, settings)
         async with guard.wait.scope():
@@ -308,15 +309,15 @@ class Follow(PostgresAction[None]):
     async def _skip_partial_record(self, facts: UpstreamFacts, guard: Guard) -> None:
         """Restart on the upstream's timeline if Postgres would wait for the rest of a record that the upstream's history lacks."""
         data_dir = self.instance.data_dir
-        local_timeline = await asyncio.to_thread(files.newest_timeline, data_dir)
+        local_timeline = await in_thread(files.newest_timeline, data_dir)
         switch_lsn = dict(facts.history).get(local_timeline)
-        if switch_lsn is None or not await asyncio.to_thread(partial_record.record_spans_segments, data_dir, local_timeline, switch_lsn):
+        if switch_lsn is None or not await in_thread(partial_record.record_spans_segments, data_dir, local_timeline, switch_lsn):
             return
         await Stop(self.instance, self.session).apply(guard)
         child = next((timeline for timeline, _ in facts.history if timeline > local_timeline), facts.timeline)
-        await asyncio.to_thread(files.write_durably, files.history_path(data_dir, facts.timeline), facts.history_file)
+        await in_thread(files.write_durably, files.history_path(data_dir, facts.timeline), facts.history_file)
         # This is done last, because a retry that finds the segment skips this method.
-        await asyncio.to_thread(partial_record.create_first_segment, data_dir, local_timeline, switch_lsn, child)
+        await in_thread(partial_record.create_first_segment, data_dir, local_timeline, switch_lsn, child)
         self.extend_deadline()
         await Start(self.instance, self.session, group=facts.group).apply(guard)
 

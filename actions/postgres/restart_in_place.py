@@ -7,14 +7,13 @@ read-only.
 
 from __future__ import annotations
 
-import asyncio
-
 from actions.base import ActionError, Guard
 from actions.instance_process import Process, poll_until
 from actions.postgres.file_modes import correct_modes
 from actions.postgres.files import is_sealed
 from actions.postgres.lifecycle import Start
 from actions.postgres.process import current_postmaster
+from agent.toolkit.threads import in_thread
 
 
 class StartInSameRole(Start):
@@ -22,10 +21,10 @@ class StartInSameRole(Start):
 
     async def _apply(self, guard: Guard) -> Process:
         data_dir = self.instance.data_dir
-        if await asyncio.to_thread(is_sealed, data_dir):
+        if await in_thread(is_sealed, data_dir):
             raise ActionError("the pause has ended, so Postgres was not started as the primary")
         if current_postmaster(data_dir) is None:
-            await asyncio.to_thread(self._require_startable)
+            await in_thread(self._require_startable)
             await guard.step("start")
             await correct_modes(self.instance)
             await self._launch()

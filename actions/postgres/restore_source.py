@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
@@ -14,6 +13,7 @@ from actions.postgres.backup_files import BackupFiles
 from actions.postgres.pgbackrest import Repository, Stanza
 from actions.postgres.restore_choice import Source, candidate_timelines, choose_history, choose_source, most_complete
 from actions.postgres.restore_target import Target
+from agent.toolkit.threads import in_thread
 
 MAX_TIMELINES = 200
 
@@ -98,7 +98,7 @@ async def _source_in(stanza: Stanza, number: int, search: Search, on_skip: Calla
         timeline = await stanza.history(repository, timeline)
     choose = partial(choose_source, number, archived=archived, history=timeline, target=search.target, label=search.label)
     if search.label or search.target.backup:  # the operator may know that it does not need a file that is missing
-        return await asyncio.to_thread(choose, backups), timeline
+        return await in_thread(choose, backups), timeline
     return await _complete_source(stanza, repository, backups, choose, on_skip), timeline
 
 
@@ -110,7 +110,7 @@ async def _complete_source(
     on_skip: Callable[[str], None],
 ) -> Source:
     """Return the choice among the backups that have all their files. The others are listed only if the first choice lacks any."""
-    source = await asyncio.to_thread(choose, backups)
+    source = await in_thread(choose, backups)
     label = source.backup.label
     backup_files = BackupFiles(stanza)
     try:
@@ -121,7 +121,7 @@ async def _complete_source(
         return source
     problem = f"backup {label} cannot be restored, because {incomplete[label]}"
     try:
-        source = await asyncio.to_thread(choose, [backup for backup in backups if backup.label not in incomplete])
+        source = await in_thread(choose, [backup for backup in backups if backup.label not in incomplete])
     except ActionError:
         raise ActionError(f"{problem}, and no complete backup reaches the target") from None
     on_skip(f"repository {repository.number}: {problem}")

@@ -28,6 +28,7 @@ from actions.postgres.instance import PostgresInstance, parse_lsn
 from actions.postgres.offline import read_setting
 from actions.postgres.process import current_postmaster, signal_server_process, sleep_count
 from actions.postgres.session import PostgresSession, error_summary
+from agent.toolkit.threads import in_thread
 
 STARTUP_IDLE = "RecoveryRetrieveRetryInterval"
 """The wait event of a startup process that found no more WAL in any source, has no receiver, and is waiting to retry."""
@@ -68,10 +69,10 @@ async def change_settings(instance: PostgresInstance, session: PostgresSession, 
     Each must be in postgresql.auto.conf, even if empty, because only there does it override the other configuration files.
     """
     assert set(settings) <= set(OWN_SETTINGS), f"not quorate's to set: {settings.keys()}"
-    current = await asyncio.to_thread(read_explicit_settings, instance.data_dir)
+    current = await in_thread(read_explicit_settings, instance.data_dir)
     changed = {name: value for name, value in settings.items() if current.get(name) != value}
     if changed and await _forbids_alter_system(session):
-        await asyncio.to_thread(write_role_settings, instance.data_dir, changed)  # without ALTER SYSTEM, the server does not write it
+        await in_thread(write_role_settings, instance.data_dir, changed)  # without ALTER SYSTEM, the server does not write it
         changed = {}
     for name, value in changed.items():
         await session.rows(SQL("ALTER SYSTEM SET {} = {}").format(Identifier(name), Literal(value)))
@@ -83,7 +84,7 @@ async def change_settings(instance: PostgresInstance, session: PostgresSession, 
 async def reset_settings(instance: PostgresInstance, session: PostgresSession, names: tuple[str, ...]) -> None:
     """Remove these settings from postgresql.auto.conf in their order, and request a reload."""
     if await _forbids_alter_system(session):
-        await asyncio.to_thread(remove_settings, instance.data_dir, names)
+        await in_thread(remove_settings, instance.data_dir, names)
     else:
         for name in names:
             await session.rows(SQL("ALTER SYSTEM RESET {}").format(Identifier(name)))
@@ -163,7 +164,7 @@ async def wait_for_startup_reload(instance: PostgresInstance, session: PostgresS
             signal_server_process(receiver, instance.data_dir, signal.SIGTERM)
         if polls % STUCK_POLLS == STUCK_POLLS - 1 and advances == 0:
             await session.rows(TERMINATE_REPLAY_BLOCKERS)
-            if await asyncio.to_thread(restore_command_age_s, instance.data_dir) > FAILOVER_RESTORE_TIMEOUT_S:
+            if await in_thread(restore_command_age_s, instance.data_dir) > FAILOVER_RESTORE_TIMEOUT_S:
                 raise ArchiveHangs("restore_command is hanging")
         await asyncio.sleep(POLL_S)
 
@@ -243,7 +244,7 @@ class ReplayEnd:
         return False
 
     async def _is_only_polling_archive(self) -> bool:
-        if await asyncio.to_thread(restore_command_age_s, self._instance.data_dir) < SLOW_ARCHIVE_S:
+        if await in_thread(restore_command_age_s, self._instance.data_dir) < SLOW_ARCHIVE_S:
             return False
         with contextlib.suppress(ActionError):
             return await local_wal.ends_at(self._instance, await _read_replayed_lsn(self._session))

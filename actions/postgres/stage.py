@@ -35,6 +35,7 @@ from actions.postgres.server_log import start_error
 from actions.postgres.session import PostgresSession, error_summary
 from actions.relocation import delete, make_directory
 from agent.toolkit.text import format_lsn, size_text
+from agent.toolkit.threads import in_thread
 from agent.toolkit.waiting import cancel_and_wait
 
 T = TypeVar("T")
@@ -163,24 +164,24 @@ class Stage:
             replayed = await self._supervise(self._replay(source))
         except TargetBeforeBackup:
             return await self._continue_to(source, end_of_backup)
-        xids = _STOPPED_BEFORE.findall("\n".join(await asyncio.to_thread(last_lines, self.instance.log_file)))
+        xids = _STOPPED_BEFORE.findall("\n".join(await in_thread(last_lines, self.instance.log_file)))
         if replayed.is_promoted or not xids:
             raise ActionError("the replay could not be stopped at the last commit before the target. Choose another time")
         return await self._continue_to(source, Target(xid=int(xids[-1])))
 
     async def _continue_to(self, source: Source, target: Target) -> ReplayResult:
         await self.close()
-        await asyncio.to_thread(self._write_target, target.settings)
+        await in_thread(self._write_target, target.settings)
         return await self._supervise(self._replay(source))
 
     async def _restore_files(self, source: Source, target: Mapping[str, str], *, maps_tablespaces: bool) -> None:
         await self.discard()
-        await asyncio.to_thread(self._make_directory)
+        await in_thread(self._make_directory)
         needed_bytes = staged_bytes(source.backup.size_bytes) + self._supervision.reserve_bytes
-        await asyncio.to_thread(require_space, self.directory.parent, needed_bytes, "the restored copy")
+        await in_thread(require_space, self.directory.parent, needed_bytes, "the restored copy")
         await self._supervise(self._fetch(source, maps_tablespaces=maps_tablespaces))
-        await asyncio.to_thread(self._refuse_new_tablespaces)
-        await asyncio.to_thread(self._prepare, source, target, await self._preload_libraries())
+        await in_thread(self._refuse_new_tablespaces)
+        await in_thread(self._prepare, source, target, await self._preload_libraries())
 
     async def resume(self) -> ReplayResult:
         """Start the server again if it is down, as after a restart of the agent."""
@@ -189,7 +190,7 @@ class Stage:
     async def promote(self, highest_timeline: int) -> None:
         """Promote the server to a timeline above `highest_timeline` and those of the repository, unless it is already promoted."""
         if not (await self.resume()).is_promoted:
-            await asyncio.to_thread(self._reserve_timelines, highest_timeline)
+            await in_thread(self._reserve_timelines, highest_timeline)
             await self._supervise(self._promote())
 
     async def finish(self, highest_timeline: int) -> None:
@@ -197,7 +198,7 @@ class Stage:
         if not await self.is_finished():
             await self.promote(highest_timeline)
             await self.stop()
-        await asyncio.to_thread(self._restore_normal_files)
+        await in_thread(self._restore_normal_files)
 
     async def is_finished(self) -> bool:
         is_down = current_postmaster(self.instance.data_dir) is None
@@ -207,8 +208,8 @@ class Stage:
         """Shut down cleanly, and leave the data directory as that of an ordinary server."""
         with_long_timeout = replace(self.instance, stop_timeout_s=STALL_TIMEOUT_S)
         if not (await Stop(with_long_timeout, PostgresSession(with_long_timeout)).apply(Guard())).clean:
-            raise ActionError(f"the restored copy did not shut down cleanly: {await asyncio.to_thread(start_error, self.instance)}")
-        await asyncio.to_thread(self._restore_normal_files)
+            raise ActionError(f"the restored copy did not shut down cleanly: {await in_thread(start_error, self.instance)}")
+        await in_thread(self._restore_normal_files)
 
     async def close(self) -> None:
         """Stop the server immediately."""
@@ -216,14 +217,14 @@ class Stage:
         if current_postmaster(with_short_timeout.data_dir) is not None:
             with contextlib.suppress(ActionError):
                 await Stop(with_short_timeout, PostgresSession(with_short_timeout)).apply(Guard())
-        if await asyncio.to_thread(with_short_timeout.data_dir.exists):
+        if await in_thread(with_short_timeout.data_dir.exists):
             await Fence(with_short_timeout, PostgresSession(with_short_timeout), 5.0).apply(Guard())
 
     async def discard(self) -> None:
         """Stop the server and delete the directory."""
         await self.close()
         await self.stanza.kill_restore(self.instance.data_dir)
-        await asyncio.to_thread(delete, self.directory)
+        await in_thread(delete, self.directory)
 
     def session(self, database: str | None = None, timeout_s: float = 30.0) -> PostgresSession:
         database = database or self.instance.database
@@ -371,10 +372,10 @@ class Stage:
             replayed = await self._wait_for_target(source, is_alive)
             if await self._primary_settings() == settings or (replayed is not None and replayed.is_promoted):
                 if replayed is None:
-                    raise await asyncio.to_thread(self._classify_failure)
+                    raise await in_thread(self._classify_failure)
                 return replayed
             await self.close()
-            await asyncio.to_thread(remove_stale_locks, data_dir, self.directory, PORT)
+            await in_thread(remove_stale_locks, data_dir, self.directory, PORT)
         raise ActionError(f"the WAL changes the server's limits more than {MAX_STARTS} times. Restore from a later backup")
 
     async def _primary_settings(self) -> dict[str, str]:
@@ -387,9 +388,9 @@ class Stage:
         if current_postmaster(data_dir) is not None:
             return lambda: current_postmaster(data_dir) is not None
         await self.close()
-        await asyncio.to_thread(remove_stale_locks, data_dir, self.directory, PORT)
+        await in_thread(remove_stale_locks, data_dir, self.directory, PORT)
         options = (f"--{name}={value}" for name, value in {**settings, "config_file": self.instance.config_file}.items())
-        starting = asyncio.ensure_future(asyncio.to_thread(launch, self.instance, "postgres", "-D", str(data_dir), *options))
+        starting = asyncio.ensure_future(in_thread(launch, self.instance, "postgres", "-D", str(data_dir), *options))
         try:
             server = await asyncio.shield(starting)
         except asyncio.CancelledError:
@@ -403,7 +404,7 @@ class Stage:
         while is_alive():
             if (replayed := await self._read_result()) is not None:
                 return replayed
-            restored = _RESTORED.findall("\n".join(await asyncio.to_thread(last_lines, self.instance.log_file)))
+            restored = _RESTORED.findall("\n".join(await in_thread(last_lines, self.instance.log_file)))
             if restored and source is not None:
                 first = source.backup.start_lsn // source.segment_bytes
                 current = segment_number(restored[-1], source.segment_bytes)
@@ -417,13 +418,13 @@ class Stage:
 
         Postgres cannot pause before it accepts connections, and promotes itself instead.
         """
-        if not await asyncio.to_thread(self._accepts_connections):
+        if not await in_thread(self._accepts_connections):
             return None
         session = self.session()
         try:
             in_recovery, is_paused, last_commit_wall_s, lsn = (await session.rows(STATE_QUERY))[0]
         except (ActionError, psycopg.Error) as error:
-            if "does not exist" in str(error) and await asyncio.to_thread(self._has_stopped_replaying):
+            if "does not exist" in str(error) and await in_thread(self._has_stopped_replaying):
                 raise ActionError(f"cannot use the restored copy: {error}") from error
             return None
         finally:
@@ -445,7 +446,7 @@ class Stage:
             while (await session.rows("SELECT pg_is_in_recovery()"))[0][0]:  # noqa: ASYNC110 - another process changes it
                 await asyncio.sleep(POLL_S)
         except psycopg.Error as error:
-            raise ActionError(f"cannot promote the restored copy: {await asyncio.to_thread(self._classify_failure)}") from error
+            raise ActionError(f"cannot promote the restored copy: {await in_thread(self._classify_failure)}") from error
         finally:
             await session.disconnect()
 
@@ -471,9 +472,9 @@ class Stage:
         try:
             while not (await asyncio.wait({task}, timeout=WATCH_INTERVAL_S))[0]:
                 self._supervision.check()
-                await asyncio.to_thread(require_space, self.directory.parent, self._supervision.reserve_bytes, "the restore to continue")
+                await in_thread(require_space, self.directory.parent, self._supervision.reserve_bytes, "the restore to continue")
                 with contextlib.suppress(FileNotFoundError):  # pgBackRest has timeouts of its own
-                    size = (await asyncio.to_thread(self.instance.log_file.stat)).st_size
+                    size = (await in_thread(self.instance.log_file.stat)).st_size
                     stalled_s = stalled_s + WATCH_INTERVAL_S if size == logged_bytes else 0.0
                     logged_bytes = size
                 if stalled_s > STALL_TIMEOUT_S:

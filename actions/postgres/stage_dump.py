@@ -14,6 +14,7 @@ from actions.postgres import commands
 from actions.postgres.stage import WATCH_INTERVAL_S, Stage
 from actions.postgres.stage_repair import DATABASES_QUERY
 from agent.toolkit.text import clean, size_text
+from agent.toolkit.threads import in_thread
 from agent.toolkit.waiting import cancel_and_wait
 
 TIMEOUT_S = 7 * 24 * 3600.0
@@ -74,9 +75,9 @@ async def dump(stage: Stage, selection: Selection, file: Path, reserve_bytes: in
     task = asyncio.ensure_future(_run_pg_dump(stage, selection, file))
     try:
         while not (await asyncio.wait({task}, timeout=WATCH_INTERVAL_S))[0]:
-            await asyncio.to_thread(require_space, file.parent, reserve_bytes, "the dump to continue")
+            await in_thread(require_space, file.parent, reserve_bytes, "the dump to continue")
             with contextlib.suppress(FileNotFoundError):
-                progress(f"writing the dump, {size_text((await asyncio.to_thread(file.stat)).st_size)}")
+                progress(f"writing the dump, {size_text((await in_thread(file.stat)).st_size)}")
         task.result()
     finally:
         await cancel_and_wait(task)

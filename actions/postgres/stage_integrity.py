@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import re
 from collections.abc import Callable
 
@@ -11,6 +10,7 @@ from actions.postgres import commands
 from actions.postgres.stage import Stage
 from agent.toolkit.system.program import Tail
 from agent.toolkit.text import clean
+from agent.toolkit.threads import in_thread
 
 TIMEOUT_S = 7 * 24 * 3600.0
 FEATURES_QUERY = "SELECT current_setting('data_checksums') = 'on', EXISTS (SELECT FROM pg_available_extensions WHERE name = 'amcheck')"
@@ -21,11 +21,11 @@ async def check_integrity(stage: Stage, progress: Callable[[str, float | None], 
     """Run the available checking programs and return their names. May leave the server stopped. Raises ActionError on damage."""
     ((has_checksums, has_amcheck),) = await stage.rows(FEATURES_QUERY)
     used = []
-    if has_amcheck and await asyncio.to_thread(_is_installed, stage, "pg_amcheck"):
+    if has_amcheck and await in_thread(_is_installed, stage, "pg_amcheck"):
         databases = (f"--maintenance-db={stage.instance.database}", "--all")
         await _run(stage, progress, "pg_amcheck", *stage.client_options, *databases, "--install-missing")
         used.append("pg_amcheck")
-    if has_checksums and await asyncio.to_thread(_is_installed, stage, "pg_checksums"):
+    if has_checksums and await in_thread(_is_installed, stage, "pg_checksums"):
         await stage.stop()
         await _run(stage, progress, "pg_checksums", "--check", f"--pgdata={stage.instance.data_dir}")
         used.append("pg_checksums")

@@ -6,7 +6,6 @@ unwanted change itself. A promotion rolls it back and releases its locks, but do
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
@@ -20,6 +19,7 @@ from actions.postgres.restore_choice import Source
 from actions.postgres.restore_target import Target
 from actions.postgres.session import error_summary
 from actions.postgres.stage import ReplayResult, Stage
+from agent.toolkit.threads import in_thread
 
 DATABASES_QUERY = "SELECT datname FROM pg_database WHERE datallowconn ORDER BY 1"
 ROLE_QUERY = "SELECT rolpassword, rolcanlogin AND coalesce(rolvaliduntil > now(), true) FROM pg_authid WHERE rolname = %s"
@@ -77,7 +77,7 @@ async def set_logins(stage: Stage, logins: Iterable[Login]) -> list[str]:
     for login in logins:
         password = login.password
         for verifier, can_log_in in await stage.rows(ROLE_QUERY, (login.user,)):
-            is_current = not password or (verifier is not None and await asyncio.to_thread(matches_stored_hash, login, verifier))
+            is_current = not password or (verifier is not None and await in_thread(matches_stored_hash, login, verifier))
             if not is_current or not can_log_in:
                 await _alter_role(stage, login.user, verifier if is_current else scram_verifier(password or ""))
                 changed.append(login.user)

@@ -6,7 +6,6 @@ it otherwise. The file also shows that the group is alive while its database is 
 
 from __future__ import annotations
 
-import asyncio
 import os
 import tempfile
 from dataclasses import dataclass
@@ -18,6 +17,7 @@ from actions.ownership import set_path_owner
 from actions.postgres.pgbackrest import Repository, Stanza
 from agent.toolkit.codec import CodecError, dumps, loads
 from agent.toolkit.text import clean
+from agent.toolkit.threads import in_thread
 
 OWNER_FILE = "quorate.owner"
 RENEW_INTERVAL_S = 45.0
@@ -77,7 +77,7 @@ async def _archive(stanza: Stanza, number: int, name: str, content: bytes) -> No
     try:
         with tempfile.TemporaryDirectory(prefix="quorate-") as directory:
             file = Path(directory, name)
-            await asyncio.to_thread(_write, file, content, stanza.instance.owner_uid)
+            await in_thread(_write, file, content, stanza.instance.owner_uid)
             await stanza.push(file, number)
     except OSError as error:
         raise ActionError(f"cannot create a temporary file: {error}") from error

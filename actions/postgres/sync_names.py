@@ -16,6 +16,7 @@ from actions.postgres.files import read_explicit_settings
 from actions.postgres.instance import PostgresInstance, parse_lsn, sync_setting
 from actions.postgres.session import PostgresSession
 from actions.postgres.settings import change_settings, read_recovery_status, wait_for_checkpointer_reload
+from agent.toolkit.threads import in_thread
 
 UNUSED_NAME = "quorate nobody"
 """A name that no member can have, because it contains a space. A list that includes it is never satisfied."""
@@ -54,7 +55,7 @@ class CommitWaits:
                 await change_settings(self._instance, session, await self._missing_logical_slot_settings(session))
 
     async def _missing_logical_slot_settings(self, session: PostgresSession) -> dict[str, str]:
-        current = await asyncio.to_thread(read_explicit_settings, self._instance.data_dir)
+        current = await in_thread(read_explicit_settings, self._instance.data_dir)
         wanted = await logical_slots.wanted_settings(self._instance, session, current.get("synchronous_standby_names", ""))
         return {name: value for name, value in wanted.items() if current.get(name) != value}
 

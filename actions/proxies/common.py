@@ -140,7 +140,7 @@ class AtomicFile:
             if not self._running.done():
                 raise ActionTimeout(f"an earlier access to {self.path} has not finished: its disk is not responding")
             self._running.exception()  # retrieve it, so that asyncio does not log it
-        self._running = running = in_thread(access, "file")
+        self._running = running = in_thread(access)
         async with request_deadline(str(self.path), self._timeout_s):
             return await shielded(running)
 

@@ -103,7 +103,7 @@ class ConsulRoutingClient:
 
         options = self._options
         text = "" if body is None else json.dumps(body)
-        headers = await in_thread(lambda: current_token_header(options), "file")
+        headers = await in_thread(current_token_header, options)
 
         async def send(url: str) -> HttpResponse:
             self._name = f"Consul at {url}"

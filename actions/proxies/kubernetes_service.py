@@ -158,7 +158,7 @@ class KubernetesServiceEndpoint(LeaderEndpoint[KubernetesServiceOptions]):
 
     async def _read(self, member: Leader) -> tuple[Login, Service]:
         """Return the current credentials and the Service. Raises ActionError if selecting this member's pod would do harm, or nothing."""
-        login = await in_thread(self._login, "file")
+        login = await in_thread(self._login)
         pod = claim_of(login.token, "kubernetes.io", "pod", "name")
         if self._options.url is None and pod not in (None, member.node):
             raise ActionError(f"node {member.node} runs in the pod {clean(str(pod))}; name each member after its pod")

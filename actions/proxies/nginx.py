@@ -182,7 +182,7 @@ class NginxEndpoint(LeaderEndpoint[NginxOptions]):
         port_of(candidate, self._options.port)
         await self._file.verify_access(candidate)
         program = self._options.reload[0]
-        if await in_thread(lambda: shutil.which(program), "file") is None:
+        if await in_thread(shutil.which, program) is None:
             raise ActionError(f"the reload command {program} does not exist or is not executable")
 
     # ------------------------------------------------------------------ the file

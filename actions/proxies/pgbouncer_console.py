@@ -94,7 +94,7 @@ async def open_console(options: PgBouncerOptions, socket: str) -> AsyncIterator[
     """Connect to the console at `socket`. Raises ActionError if the connection fails."""
     directory, _, number = socket.rpartition(f"/{SOCKET_NAME}")
     host, port = (directory, int(number)) if directory else split_socket(socket)
-    password = await in_thread(lambda: read_credential("password_file", options.password_file), "file")
+    password = await in_thread(read_credential, "password_file", options.password_file)
     name = f"PgBouncer at {socket}"
     try:
         async with request_deadline(name, options.timeout):

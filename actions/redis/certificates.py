@@ -37,7 +37,7 @@ class CertificateRenewal:
             async with asyncio.timeout(TIMEOUT_S), connected(self._instance.local) as session:
                 files = await tls_files(session)
                 paths = [self._instance.data_dir / file for _, file in sorted(files.items())]
-                signature = await in_thread(lambda: signature_of(paths), "TLS files")
+                signature = await in_thread(signature_of, paths)
                 if _CERTIFICATE in files and signature != self._loaded:
                     await session.execute("CONFIG", "SET", _CERTIFICATE, files[_CERTIFICATE])
                     self._loaded = signature

@@ -15,6 +15,7 @@ from actions.redis.snapshots import Snapshot, parse_check
 from agent.toolkit.security.tls import Tls
 from agent.toolkit.system.program import Tail
 from agent.toolkit.text import clean
+from agent.toolkit.threads import in_thread
 
 COPY_TIMEOUT_S = 3600.0
 INFO_TIMEOUT_S = 30.0
@@ -31,11 +32,11 @@ async def local_info(instance: RedisInstance) -> dict[str, str]:
 
 async def dump(instance: RedisInstance, tls: Tls | None, file: Path) -> Snapshot:
     """Write and check an RDB file. Redis refuses this on a replica whose link is down. Raises ActionError."""
-    client = await asyncio.to_thread(programs.find_tool, instance, "cli")
-    checker = await asyncio.to_thread(programs.find_tool, instance, "check-rdb")
+    client = await in_thread(programs.find_tool, instance, "cli")
+    checker = await in_thread(programs.find_tool, instance, "check-rdb")
     needed_bytes = int((await local_info(instance))["used_memory"]) + RESERVE_BYTES
-    await asyncio.to_thread(file.unlink, missing_ok=True)
-    await asyncio.to_thread(require_space, file.parent, needed_bytes, "a snapshot")
+    await in_thread(file.unlink, missing_ok=True)
+    await in_thread(require_space, file.parent, needed_bytes, "a snapshot")
     output = Tail(programs.OUTPUT_BYTES)
     password = instance.local.login.password
     command = (client, *_connection_options(instance, tls), "--rdb", str(file))
@@ -46,7 +47,7 @@ async def dump(instance: RedisInstance, tls: Tls | None, file: Path) -> Snapshot
         cause = output.text.partition("RDB ERROR DETECTED ---")[2].strip().partition("\n")[0] or programs.last_line(output)
         raise ActionError(f"the snapshot of {instance.node} is damaged: {clean(cause)}")
     try:
-        return parse_check(output.text, (await asyncio.to_thread(file.stat)).st_size)
+        return parse_check(output.text, (await in_thread(file.stat)).st_size)
     except ValueError as error:
         raise ActionError(f"cannot interpret the output of {checker}: {error}") from None
 

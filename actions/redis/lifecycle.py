@@ -27,6 +27,7 @@ from actions.redis.replication import read_published_timeline
 from actions.redis.session import RedisRefused, RedisSession, connected
 from agent.toolkit.system.program import Credentials, credentials_of_user
 from agent.toolkit.text import size_text
+from agent.toolkit.threads import in_thread
 
 KILL_BUDGET_S = 5.0
 CATCH_UP_TIMEOUT_S = 1.5
@@ -56,24 +57,24 @@ class Start(RedisAction[Process]):
     async def _apply(self, guard: Guard) -> Process:
         instance = self.instance
         if find_server(instance.data_dir) is None:
-            if remaining := await asyncio.to_thread(self._processes):
+            if remaining := await in_thread(self._processes):
                 raise ActionError(
                     f"cannot start Redis: processes of an earlier run remain ({', '.join(map(str, remaining))}) and must be fenced first"
                 )
             await guard.step("start")
-            await asyncio.to_thread(files.seal, instance.config_file)
-            await asyncio.to_thread(files.remove_temporary_files, instance.data_dir)
+            await in_thread(files.seal, instance.config_file)
+            await in_thread(files.remove_temporary_files, instance.data_dir)
             await _launch(instance)
         await poll_until(self._is_ready)
         server = find_server(instance.data_dir)
         if server is None:
             raise ActionError("Redis exited immediately after starting")
-        await asyncio.to_thread(files.record_role, instance.data_dir, files.STANDBY, server)
+        await in_thread(files.record_role, instance.data_dir, files.STANDBY, server)
         return server
 
     async def _is_ready(self) -> bool:
-        if not await asyncio.to_thread(self._processes):
-            raise StartFailed(f"Redis failed to start: {await asyncio.to_thread(_last_log_message, self.instance)}")
+        if not await in_thread(self._processes):
+            raise StartFailed(f"Redis failed to start: {await in_thread(_last_log_message, self.instance)}")
         try:
             async with connected(self.instance.local) as session:
                 info = await session.info()
@@ -100,14 +101,14 @@ class StartAnew(Start):
 
     async def _apply(self, guard: Guard) -> Process:
         data_dir = self.instance.data_dir
-        if await asyncio.to_thread(processes_of, data_dir):
+        if await in_thread(processes_of, data_dir):
             return await super()._apply(guard)
-        moved_names = await asyncio.to_thread(files.move_data_aside, self.instance.config_file, data_dir)
+        moved_names = await in_thread(files.move_data_aside, self.instance.config_file, data_dir)
         try:
             return await super()._apply(guard)
         except ActionError:
-            if not await asyncio.to_thread(processes_of, data_dir):
-                await asyncio.to_thread(files.move_data_back, data_dir, moved_names)
+            if not await in_thread(processes_of, data_dir):
+                await in_thread(files.move_data_back, data_dir, moved_names)
             raise
 
 
@@ -333,4 +334,4 @@ class Seal(RedisAction[None]):
 
     async def _apply(self, guard: Guard) -> None:
         await guard.step("seal")
-        await asyncio.to_thread(files.seal, self.instance.config_file)
+        await in_thread(files.seal, self.instance.config_file)

@@ -14,6 +14,7 @@ from actions.ownership import set_path_owner
 from actions.redis.instance import RedisInstance
 from agent.toolkit.system.program import Credentials, Tail, credentials_of_user
 from agent.toolkit.text import reason_of
+from agent.toolkit.threads import in_thread
 
 OUTPUT_BYTES = 1 << 16
 
@@ -55,7 +56,7 @@ async def run(
     """Run a command as the server's user and return its exit code. Raises ActionError."""
     variables = {"PATH": os.environ.get("PATH", os.defpath), **(environment or {})}
     try:
-        privileges = await asyncio.to_thread(privileges_for, instance)
+        privileges = await in_thread(privileges_for, instance)
     except OSError as error:
         raise ActionError(f"cannot run {command[0]}: {reason_of(error)}") from None
     return (await run_command(command[0], command, variables, timeout_s, output, umask=0o077, stdin=stdin, **privileges)).code

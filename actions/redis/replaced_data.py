@@ -23,6 +23,7 @@ from actions.redis.replication import read_setting
 from actions.redis.session import connected
 from actions.relocation import delete, move
 from agent.toolkit.files import sync_directory
+from agent.toolkit.threads import in_thread
 
 POLL_S = 0.1
 SAVE_TIMEOUT_S = 3000.0
@@ -39,7 +40,7 @@ async def keep(instance: RedisInstance, kept_dir: Path) -> None:
     A retry updates the saved copy, unless the server's replication ID has changed, which means that it has different data by then.
     """
     replication_id = (await local_info(instance))["master_replid"]
-    if await asyncio.to_thread(lambda: (kept_dir / ID_FILE).exists() and files.read(kept_dir / ID_FILE) != replication_id):
+    if await in_thread(lambda: (kept_dir / ID_FILE).exists() and files.read(kept_dir / ID_FILE) != replication_id):
         return
     try:
         async with asyncio.timeout(SAVE_TIMEOUT_S):
@@ -53,9 +54,9 @@ async def keep(instance: RedisInstance, kept_dir: Path) -> None:
         raise ActionTimeout(f"Redis did not save its data within {SAVE_TIMEOUT_S:g} s") from None
     if not name or info["rdb_last_bgsave_status"] != "ok" or info["master_replid"] != replication_id:
         raise ActionError("Redis failed to save its data; see its log")
-    await asyncio.to_thread(_link, instance, instance.data_dir / name, kept_dir, replication_id)
+    await in_thread(_link, instance, instance.data_dir / name, kept_dir, replication_id)
     if info["role"] == "master" and info["aof_enabled"] == "0" and not save_points:  # after a crash it would be mistaken for current data
-        await asyncio.to_thread(delete, instance.data_dir / name)
+        await in_thread(delete, instance.data_dir / name)
 
 
 async def _wait_for_children(instance: RedisInstance) -> dict[str, str]:
@@ -80,16 +81,16 @@ def _link(instance: RedisInstance, dump: Path, kept_dir: Path, replication_id: s
 async def swap(instance: RedisInstance, restored_dir: Path, kept_dir: Path, on_stop: Callable[[], None]) -> None:
     """Stop the server, move its files to `kept_dir`, and install those in `restored_dir`. It can be retried after any interruption."""
     installing = restored_dir.with_name("installing")
-    if not await asyncio.to_thread(installing.exists):
-        if not await asyncio.to_thread(restored_dir.exists):
+    if not await in_thread(installing.exists):
+        if not await in_thread(restored_dir.exists):
             raise ActionError(f"the restored files in {restored_dir} have disappeared; the present data is unchanged")
         on_stop()
         await _save_and_stop(instance)
-        await asyncio.to_thread(_set_aside, instance, kept_dir)
-        await asyncio.to_thread(move, restored_dir, installing)
-    if await asyncio.to_thread(lambda: any(installing.iterdir())):
+        await in_thread(_set_aside, instance, kept_dir)
+        await in_thread(move, restored_dir, installing)
+    if await in_thread(lambda: any(installing.iterdir())):
         await Fence(instance, KILL_BUDGET_S).apply(Guard())  # a server that was started in between has neither data set
-        await asyncio.to_thread(install, instance, installing)
+        await in_thread(install, instance, installing)
 
 
 async def _save_and_stop(instance: RedisInstance) -> None:
@@ -97,7 +98,7 @@ async def _save_and_stop(instance: RedisInstance) -> None:
         await Stop(instance, must_save=True).apply(Guard())
     try:
         async with asyncio.timeout(SAVE_TIMEOUT_S):
-            while await asyncio.to_thread(processes_of, instance.data_dir):  # noqa: ASYNC110 - another process
+            while await in_thread(processes_of, instance.data_dir):  # noqa: ASYNC110 - another process
                 await asyncio.sleep(POLL_S)
     except TimeoutError:
         raise ActionTimeout(f"Redis did not save its data and exit within {SAVE_TIMEOUT_S:g} s") from None

@@ -25,6 +25,7 @@ from actions.redis.files import HistoryEntry
 from actions.redis.instance import NO_UPSTREAM, Address, RedisInstance, Upstream
 from actions.redis.process import find_server
 from actions.redis.session import RedisRefused, RedisSession, connected
+from agent.toolkit.threads import in_thread
 
 TITLE_SETTING = "proc-title-template"
 PLAIN_TITLE = "{title} {listen-addr} {server-mode}"
@@ -45,7 +46,7 @@ async def try_record_entry(data_dir: Path, entry: HistoryEntry) -> None:
     """Record the history entry if the disk responds in time. Failure is harmless: the next status poll records it instead."""
     with contextlib.suppress(OSError, TimeoutError):
         async with asyncio.timeout(RECORD_TIMEOUT_S):
-            await asyncio.to_thread(files.record_history_entry, data_dir, entry)
+            await in_thread(files.record_history_entry, data_dir, entry)
 
 
 async def read_setting(session: RedisSession, name: str) -> str:
@@ -75,7 +76,7 @@ async def query_timeline(address: Address, timeout_s: float) -> HistoryEntry | N
 async def _record_standby_role(instance: RedisInstance) -> None:
     server = find_server(instance.data_dir)
     if server is not None:
-        await asyncio.to_thread(files.record_role, instance.data_dir, files.STANDBY, server)
+        await in_thread(files.record_role, instance.data_dir, files.STANDBY, server)
 
 
 class StopReceiving(RedisAction[int]):
@@ -236,7 +237,7 @@ class Promote(RedisAction[HistoryEntry]):
     async def _apply(self, guard: Guard) -> HistoryEntry:
         instance = self.instance
         await guard.step("seal")
-        await asyncio.to_thread(files.seal, instance.config_file)  # this also removes any former leader from the file
+        await in_thread(files.seal, instance.config_file)  # this also removes any former leader from the file
         async with connected(instance.local) as session:
             info = await session.info()
             entry = await read_published_timeline(session)
@@ -261,9 +262,9 @@ class Promote(RedisAction[HistoryEntry]):
         await session.execute("CONFIG", "SET", *min_replicas_settings, "repl-backlog-ttl", 0)
         # Without persistence, a restart would load an old snapshot as if it were current.
         if info["aof_enabled"] == "0" and not await read_setting(session, "save"):
-            await asyncio.to_thread(files.set_snapshot_aside, self.instance.data_dir / await read_setting(session, "dbfilename"))
+            await in_thread(files.set_snapshot_aside, self.instance.data_dir / await read_setting(session, "dbfilename"))
         entry = await self._begin_timeline(session, info["master_replid"], int(info["master_repl_offset"]))
-        await asyncio.to_thread(files.record_role, self.instance.data_dir, files.LEADER, server)
+        await in_thread(files.record_role, self.instance.data_dir, files.LEADER, server)
         guard.permit()
         self._is_requested = True
         await session.execute("REPLICAOF", "NO", "ONE")
@@ -275,11 +276,10 @@ class Promote(RedisAction[HistoryEntry]):
         """Publish the timeline that the server will write as primary. The title is ignored while it is still a replica."""
         instance = self.instance
         timelines = {
-            known_entry.replication_id: known_entry.timeline
-            for known_entry in await asyncio.to_thread(files.read_history, instance.data_dir)
+            known_entry.replication_id: known_entry.timeline for known_entry in await in_thread(files.read_history, instance.data_dir)
         }
         parent = timelines.get(parent_id, 0)
-        if not parent and (position := await asyncio.to_thread(last_position, instance.config_file, instance.data_dir)) is not None:
+        if not parent and (position := await in_thread(last_position, instance.config_file, instance.data_dir)) is not None:
             parent = position.timeline
             switch_offset = position.offset
         entry = HistoryEntry("", self._timeline, parent, max(1, switch_offset))

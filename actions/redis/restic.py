@@ -25,6 +25,7 @@ from agent.toolkit.files import open_nonblocking
 from agent.toolkit.security.masking import mask, remember, secrets_in_variables
 from agent.toolkit.system.program import Tail
 from agent.toolkit.text import clean, reason_of
+from agent.toolkit.threads import in_thread
 
 FILE_NAME = "dump.rdb"
 NOTE_NAME = "restore.txt"
@@ -129,7 +130,7 @@ class Restic:
         arguments = ("snapshots", "--json", "--no-lock", f"--host={self.group}", f"--tag={TAG}")
         output = await self._run(number, arguments, READ_TIMEOUT_S, output=Tail(LISTING_BYTES))
         try:
-            return await asyncio.to_thread(lambda: Catalog(parse_listing(output), parse_unreadable(output)))
+            return await in_thread(lambda: Catalog(parse_listing(output), parse_unreadable(output)))
         except ValueError:
             raise ActionError("restic's list of snapshots is invalid or too long; delete old ones with `restic forget`") from None
 
@@ -139,7 +140,7 @@ class Restic:
         for kind in ("packs", "index"):
             listing = await self._run(number, ("list", kind, "--no-lock"), READ_TIMEOUT_S, output=Tail(LISTING_BYTES))
             names += listing.split()
-        return await asyncio.to_thread(lambda: hashlib.sha256(" ".join(sorted(names)).encode()).hexdigest())
+        return await in_thread(lambda: hashlib.sha256(" ".join(sorted(names)).encode()).hexdigest())
 
     async def missing_data(self, number: int, timeout_s: float = CHECK_TIMEOUT_S) -> MissingData:
         """Find the data that is missing, without reading any. It takes no lock, so a finding is confirmed: a prune may have caused it."""
@@ -222,7 +223,7 @@ class Restic:
         `unlock` removes only stale locks: those of a dead process on this host, and those that were not refreshed for 30 minutes.
         """
         for attempt in range(LOCKED_ATTEMPTS):
-            with await asyncio.to_thread(file.open, "rb") as stdin:
+            with await in_thread(file.open, "rb") as stdin:
                 try:
                     return await self._run(number, arguments, timeout_s, stdin=stdin.fileno())
                 except Locked as error:
@@ -249,7 +250,7 @@ class Restic:
         stdin: int = asyncio.subprocess.DEVNULL,
         output: Tail | None = None,
     ) -> str:
-        program, environment = await asyncio.to_thread(lambda: (self.program(), self._environment(number)))
+        program, environment = await in_thread(lambda: (self.program(), self._environment(number)))
         output = output or Tail(programs.OUTPUT_BYTES)
         try:
             code = await programs.run(self.instance, (program, *arguments), timeout_s, output, environment, stdin)

@@ -21,6 +21,7 @@ from actions.redis.snapshots import Snapshot
 from actions.relocation import delete, move
 from agent.toolkit.system.program import Tail
 from agent.toolkit.text import clean, size_text
+from agent.toolkit.threads import in_thread
 from agent.toolkit.waiting import cancel_and_wait
 
 POLL_S = 0.05
@@ -61,19 +62,19 @@ class Stage:
         if len(os.fsencode(self.socket)) > MAX_SOCKET_BYTES:
             raise ActionError(f"the path {self.socket} is too long for a socket; use a shorter directory")
         await self.discard()
-        await asyncio.to_thread(require_space, self.directory.parent, copies * snapshot.size_bytes + reserve_bytes, "the restored copy")
-        await asyncio.to_thread(require_memory, snapshot.memory_bytes + snapshot.memory_bytes // 5, "a second Redis server")
+        await in_thread(require_space, self.directory.parent, copies * snapshot.size_bytes + reserve_bytes, "the restored copy")
+        await in_thread(require_memory, snapshot.memory_bytes + snapshot.memory_bytes // 5, "a second Redis server")
         for directory in (self.directory, self._data_dir):
-            await asyncio.to_thread(programs.make_private_directory, self._instance, directory)
+            await in_thread(programs.make_private_directory, self._instance, directory)
         progress(f"fetching snapshot {snapshot.label} ({size_text(snapshot.size_bytes)}) from repository {number}", None)
         await self._restic.fetch(number, snapshot, self._data_dir)
-        dump_name = (await asyncio.to_thread(read_persistence, self._instance)).dump_name
-        await asyncio.to_thread((self._data_dir / FILE_NAME).rename, self._data_dir / dump_name)
+        dump_name = (await in_thread(read_persistence, self._instance)).dump_name
+        await in_thread((self._data_dir / FILE_NAME).rename, self._data_dir / dump_name)
 
     async def load(self, snapshot: Snapshot, progress: Progress) -> int:
         """Start the server unless it is running, and compare the number of keys. Returns how many of them have expired."""
         if self._server is None or self._server.done():
-            command = (self._instance.program, str(await asyncio.to_thread(self._configure)))
+            command = (self._instance.program, str(await in_thread(self._configure)))
             self._output = Tail(programs.OUTPUT_BYTES)
             self._server = asyncio.create_task(programs.run(self._instance, command, LIFETIME_S, self._output), name="staged Redis")
 
@@ -91,16 +92,16 @@ class Stage:
 
     async def finish(self, snapshot: Snapshot, progress: Progress) -> None:
         """Make the server write the files that the member's configuration expects, and stop it."""
-        if await asyncio.to_thread(self.finished_dir.exists):
+        if await in_thread(self.finished_dir.exists):
             return
         await self.load(snapshot, progress)
         progress("writing the data files", None)
-        if (await asyncio.to_thread(read_persistence, self._instance)).is_append_only:
+        if (await in_thread(read_persistence, self._instance)).is_append_only:
             await self._command("CONFIG", "SET", "appendonly", "yes")
             await self._wait(_has_rewritten, "write its append-only file")
         await self._command("SAVE")  # under a replication ID that no member has
         await self.stop()
-        await asyncio.to_thread(move, self._data_dir, self.finished_dir)
+        await in_thread(move, self._data_dir, self.finished_dir)
 
     async def stop(self) -> None:
         server = self._server
@@ -109,7 +110,7 @@ class Stage:
 
     async def discard(self) -> None:
         await self.stop()
-        await asyncio.to_thread(delete, self.directory)
+        await in_thread(delete, self.directory)
 
     def _configure(self) -> Path:
         path_settings = (

@@ -24,6 +24,7 @@ from actions.vip.packets import (
     neighbour_conflict,
     neighbour_probe,
 )
+from agent.toolkit.threads import in_thread
 
 PROBE_WAITS_S = (0.02, 0.02, 0.04)
 """The wait after each probe packet. An idle neighbour replies within a millisecond, and a loaded one within tens of milliseconds."""
@@ -103,7 +104,7 @@ def _send(link: Link, frame: bytes) -> None:
 
 def _close(listener: socket.socket) -> None:
     """Close the socket in a thread, because that takes 10 ms or more."""
-    asyncio.get_running_loop().run_in_executor(None, listener.close)
+    in_thread(listener.close)
 
 
 def _listener(link: Link, address: Address) -> socket.socket:

@@ -59,7 +59,7 @@ class AccessLog:
             async with asyncio.timeout(self._timeout_s):
                 sides = await self._sides_by_address(serving)
                 if self._reading is None or self._reading.done():  # a disk that hangs holds only one thread
-                    self._reading = in_thread(lambda: self._count(sides, slow_s), "nginx log")
+                    self._reading = in_thread(self._count, sides, slow_s)
                 await asyncio.shield(self._reading)
         except TimeoutError:
             raise ActionError(f"cannot count the requests in {self._path} within {self._timeout_s:g} s") from None

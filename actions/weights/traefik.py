@@ -5,7 +5,6 @@ A weighted service that names a missing service answers 404 to all clients, even
 
 from __future__ import annotations
 
-import asyncio
 import json
 from dataclasses import replace
 from typing import Annotated, ClassVar
@@ -22,6 +21,7 @@ from actions.weights.base import HEADER, POLL_S, ProxyState, Reading, WeightedPr
 from actions.weights.traefik_metrics import parse_counters
 from agent.toolkit.option_types import AbsolutePath
 from agent.toolkit.security.tls_options import TlsOptions
+from agent.toolkit.threads import in_thread
 
 MAX_SERVICES = 10_000
 ServiceName = Annotated[str, Field(pattern=r"^[A-Za-z0-9_.-]+(@[a-z]+)?$")]
@@ -141,7 +141,7 @@ class TraefikWeights(WeightedProxy[TraefikWeightOptions]):
             raise ActionError(f"the metrics at {url} are larger than 4 MiB. Use `counts` to query Prometheus instead")
         if response.status != 200 or "\ntraefik_" not in response.text:
             raise ActionError(f"there are no Traefik metrics at {url} (HTTP {response.status}). Enable them with --metrics.prometheus")
-        sides = await asyncio.to_thread(parse_counters, response.text, self._services, slow_s)
+        sides = await in_thread(parse_counters, response.text, self._services, slow_s)
         unobserved = "responses that break off, which Traefik does not count"
         if reason := await self._disproportion_reason():
             sides = {side: replace(counters, by_weight=0) for side, counters in sides.items()}

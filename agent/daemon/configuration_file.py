@@ -76,7 +76,7 @@ async def save_copy(text: str, environment: Mapping[str, str]) -> None:
 
     try:
         async with asyncio.timeout(WRITE_TIMEOUT_S):
-            await in_thread(write, "file")
+            await in_thread(write)
     except (OSError, StorageError) as error:
         sentence = f"cannot keep a copy of the configuration in {copy}; set {FALLBACK_VARIABLE} to a writable place"
         log.warning("configuration.not_copied", sentence=sentence, reason=str(error) or "timed out")
@@ -90,7 +90,7 @@ async def watch(path: Path, loaded: Callable[[], bytes], reload: Callable[[], No
     """
 
     async def read() -> bytes:
-        text = await in_thread(lambda: _text_or_none(path), "file")
+        text = await in_thread(_text_or_none, path)
         return b"" if text is None else digest_of(text)
 
     rejected = await read() if is_rejected else None

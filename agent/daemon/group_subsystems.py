@@ -40,6 +40,7 @@ from agent.routing.vip_builder import addresses_to_reset
 from agent.routing.vip_connections import VipConnections
 from agent.toolkit.background_import import import_in_thread
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.threads import in_thread
 from agent.web.peers import ConnectionReceiver
 
 if TYPE_CHECKING:
@@ -158,7 +159,7 @@ class GroupSubsystems:
                 for _, changed in services[:number]:
                     with contextlib.suppress(SettingsRefused):
                         await changed.apply_settings(self._parts.configuration)
-                problems = await asyncio.to_thread(locate_problems, self._agent.configuration_path, self._agent.environment, error.problems)
+                problems = await in_thread(locate_problems, self._agent.configuration_path, self._agent.environment, error.problems)
                 raise ConfigurationError(problems) from None
         return tuple(notes)
 

@@ -6,7 +6,6 @@ remain: a group that later took the name would find a lease whose holder has lon
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterator, Sequence
 
 import structlog
@@ -24,6 +23,7 @@ from agent.group.fences.kernel_lease import remove_stale_rules
 from agent.group.loop import GroupLoop
 from agent.toolkit.errors import ConfigurationError, CoordinationError, WatchdogError
 from agent.toolkit.files import StorageError
+from agent.toolkit.threads import in_thread
 from agent.watchdog.deadline_file import DeadlineFile
 
 log = structlog.get_logger()
@@ -109,7 +109,7 @@ async def leave(parts: Parts, state_dir: StateDirectory, name: str, reloaded: Co
     await loop.stop()
     state = loop.context.runtime_state
     if loop.context.service is not None:
-        await asyncio.to_thread(remove_stale_rules, parts.configuration, state.group, parts.node)
+        await in_thread(remove_stale_rules, parts.configuration, state.group, parts.node)
         hand_back = parts_of(parts.configuration, name).hand_back
         try:
             if hand_back is not None and not is_renamed:

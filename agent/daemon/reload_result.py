@@ -39,7 +39,7 @@ async def write_result(state_dir: Path, result: ReloadResult) -> None:
     """Write the result, ignoring disk errors. The waiting command then reports that the outcome is unknown."""
     with contextlib.suppress(StorageError, TimeoutError):
         async with asyncio.timeout(WRITE_TIMEOUT_S):
-            await in_thread(lambda: replace_file(state_dir / FILE_NAME, to_json(result), durable=False), "reload result")
+            await in_thread(lambda: replace_file(state_dir / FILE_NAME, to_json(result), durable=False))
 
 
 async def request_reload(state_dir: Path, now_wall_s: float) -> ReloadResult | None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import replace
 from typing import TYPE_CHECKING
@@ -35,6 +34,7 @@ from agent.reporting.status import (
 )
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import NANOSECONDS, Instant
+from agent.toolkit.threads import in_thread
 
 if TYPE_CHECKING:
     from agent.daemon.group_status_service import GroupStatusService
@@ -129,7 +129,7 @@ class StatusService:
         now = self._clock.now()
         records = [(self._check(state, now), state.recent, days.get(name, Day())) for name, state in states]
         descriptions = descriptions_of(state for _, state in states)
-        return await asyncio.to_thread(node_overview, self._node, self._clock.wall_s(), records, descriptions)
+        return await in_thread(node_overview, self._node, self._clock.wall_s(), records, descriptions)
 
     def wall_ms(self) -> int:
         return self._history.wall_ms()
@@ -139,7 +139,7 @@ class StatusService:
         parts = {self._node: await self._history.part(query)}
         if self._gates is not None:
             parts |= await self._gates.uptime.ask(query, [node.name for node in self._gates.other_nodes()])
-        return await asyncio.to_thread(combine, query, parts, self._history.definitions)
+        return await in_thread(combine, query, parts, self._history.definitions)
 
     def gates(self) -> tuple[GateStatus, ...]:
         return () if self._gates is None else self._gates.gates()

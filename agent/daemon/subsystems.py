@@ -39,6 +39,7 @@ from agent.reporting.metrics import CheckKey
 from agent.toolkit.background_import import import_in_thread
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.system.open_files import raise_open_files_limit
+from agent.toolkit.threads import in_thread
 from agent.traffic.context import TrafficContext
 from agent.traffic.service import Traffic
 from agent.web.access import Access
@@ -118,7 +119,7 @@ class Subsystems:
             await groups.start()
             self._workers = (await import_in_thread("agent.monitoring.worker.pool")).WorkerPool(parts.clock)
         self._scheduler.subscribe(partial(note_change, parts.audit))
-        await self._apply_configuration(await asyncio.to_thread(catalogue_of, parts.configuration, parts.node, pool=self._workers))
+        await self._apply_configuration(await in_thread(catalogue_of, parts.configuration, parts.node, pool=self._workers))
         if fallback is not None:
             self._report_fallback(fallback)
         self._scheduler.start()
@@ -158,7 +159,7 @@ class Subsystems:
         """Return whether a job can concern this node, or an earlier one has left something to clean up."""
         if self._parts.jobs is not None or self._groups is not None or self._traffic.splits:
             return True
-        return await asyncio.to_thread(lambda: any(self._parts.directory.glob("jobs/*.json")))
+        return await in_thread(lambda: any(self._parts.directory.glob("jobs/*.json")))
 
     async def _load_jobs(self) -> Jobs:
         await import_in_thread("agent.daemon.job_wiring")

@@ -23,6 +23,7 @@ from agent.demo.supervisor import Program, Supervisor
 from agent.demo.throwaway_postgres import OS_USER, PASSWORDS, PostgresServer, chown_to_os_user, free_port
 from agent.toolkit.errors import QuorateError
 from agent.toolkit.files import is_locked
+from agent.toolkit.threads import in_thread
 
 GROUP = "main"
 MEMBERS = ("pg1", "pg2", "pg3")
@@ -51,7 +52,7 @@ class Cluster:
 
     async def prepare(self) -> None:
         """Create a Postgres cluster and two copies of it, all stopped and sealed, and write the configuration file."""
-        self._preparing = asyncio.create_task(asyncio.to_thread(self._create_servers))
+        self._preparing = asyncio.ensure_future(in_thread(self._create_servers))
         await asyncio.shield(self._preparing)
         self._write_configuration()
 
@@ -197,7 +198,7 @@ class Cluster:
         await self.supervisor.close()
         for server in self.servers.values():
             with contextlib.suppress(QuorateError, OSError):
-                await asyncio.to_thread(server.close)
+                await in_thread(server.close)
         self._kill_stray_watchdogs()
         shutil.rmtree(self.directory, ignore_errors=True)
 

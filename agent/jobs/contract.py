@@ -75,7 +75,7 @@ class JobContext(Protocol[R]):
 
     A step is cancelled on an abort, when its time limit expires, and when its agent loses ownership of the job or stops.
 
-    A program that a step starts with `toolkit/system/program.run_to_end` waits for `ensure_owner`, runs at low priority, and is treated as
+    A program that a step starts with `run_to_end` of the toolkit waits for `ensure_owner`, runs at low priority, and is treated as
     `adopt` describes.
     """
 

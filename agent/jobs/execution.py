@@ -27,6 +27,7 @@ from agent.toolkit.instant import Instant, holder_elapsed_s, observer_elapsed_s
 from agent.toolkit.security.masking import mask
 from agent.toolkit.system.program import SUPERVISOR
 from agent.toolkit.text import clean
+from agent.toolkit.threads import in_thread
 from agent.toolkit.units import format_elapsed
 from agent.toolkit.waiting import cancel_and_wait, wait_for_event
 
@@ -140,7 +141,7 @@ class Execution:
         if file is None or self._is_stopping:
             return None
         self._last_progress_at = self._host.clock.now()
-        return await asyncio.to_thread(_read_part, file, offset, max_bytes)
+        return await in_thread(_read_part, file, offset, max_bytes)
 
     async def run(self) -> None:
         if not await self._write_with_retry(lambda job: job):

@@ -29,6 +29,7 @@ from agent.reporting.job_status import JobsStatus
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.repeated_warning import RepeatedWarning
 from agent.toolkit.restarting import keep_running
+from agent.toolkit.threads import in_thread
 from agent.toolkit.waiting import cancel_and_wait, wait_for_event
 
 log = structlog.get_logger()
@@ -113,7 +114,7 @@ class JobRunner:
         return task
 
     async def _start(self) -> None:
-        self._workspaces = await asyncio.to_thread(recover_workspaces, self._host.directory / "jobs")
+        self._workspaces = await in_thread(recover_workspaces, self._host.directory / "jobs")
         loops: list[Callable[[], Coroutine[None, None, None]]] = [
             *(partial(self._watch_loop, watched) for watched in self._watched),
             self._schedule_loop,

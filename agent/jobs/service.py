@@ -11,6 +11,7 @@ from agent.jobs.host import Host
 from agent.reporting.backup_status import BackupStatus
 from agent.reporting.job_status import JobsStatus
 from agent.toolkit.background_import import import_in_thread
+from agent.toolkit.threads import in_thread
 
 if TYPE_CHECKING:
     from agent.jobs.backups.check import BackupCheck
@@ -37,7 +38,7 @@ class Jobs:
         elif (
             self.host.splits
             or any(group.backups is not None or group.drills is not None for group in groups)
-            or await asyncio.to_thread(self._has_leftovers)
+            or await in_thread(self._has_leftovers)
         ):
             self._load()
         await self._sync_backup_checks([name for name in self.host.loops if configuration.groups[name].backups is not None])

@@ -5,7 +5,6 @@ Every method raises `CoordinationError` if the outcome is unknown. An unreadable
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import TypeVar
@@ -16,6 +15,7 @@ from agent.decision.transaction import Entry, Operation, Verb
 from agent.jobs.record import Job, Summary
 from agent.jobs.rules import with_report, with_slot
 from agent.toolkit.codec import CodecError, dumps, loads
+from agent.toolkit.threads import in_thread
 
 T = TypeVar("T")
 
@@ -118,7 +118,7 @@ class JobStore:
 
     async def reports(self, subject: str, kind: str) -> list[Job]:
         entries = (await self.coordinator.read(_report_key(subject, kind, ""), TIMEOUT_S)).entries.values()
-        return await asyncio.to_thread(lambda: [job for entry in entries if (job := _decode(Job, entry)) is not None])
+        return await in_thread(lambda: [job for entry in entries if (job := _decode(Job, entry)) is not None])
 
     async def open(self, job: Job, slot: Slot | None) -> bool:
         """Store a new job, acquire its mutual exclusion key, and mark its scheduled time as used. Return whether that succeeded."""

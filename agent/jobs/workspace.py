@@ -19,6 +19,7 @@ import structlog
 from agent.toolkit.codec import CodecError, dumps, loads
 from agent.toolkit.files import make_private_dir, replace_file
 from agent.toolkit.system.processes import ProcessIdentity, current_process, has_exited, process_identity
+from agent.toolkit.threads import in_thread
 
 log = structlog.get_logger()
 
@@ -69,7 +70,7 @@ class Workspace:
 
         self._leftovers = leftovers
         async with self._save_lock:
-            await asyncio.to_thread(write)
+            await in_thread(write)
 
     def _running_processes(self) -> list[ProcessIdentity]:
         own_process = current_process()
@@ -100,14 +101,14 @@ class Workspace:
         await self.stop()
         for directory in map(Path, self._leftovers.directories):
             for _ in range(DELETE_ATTEMPTS):  # a killed process may still be writing
-                await asyncio.to_thread(shutil.rmtree, directory, ignore_errors=True)
-                if not await asyncio.to_thread(os.path.lexists, directory):
+                await in_thread(shutil.rmtree, directory, ignore_errors=True)
+                if not await in_thread(os.path.lexists, directory):
                     break
                 await asyncio.sleep(1)
             else:
                 log.warning("job.cleanup_failed", job=self._path.stem, reason=f"cannot delete {directory}. Delete it manually")
         with contextlib.suppress(OSError):
-            await asyncio.to_thread(self._path.unlink)
+            await in_thread(self._path.unlink)
 
 
 def recover_workspaces(directory: Path) -> dict[str, Workspace]:

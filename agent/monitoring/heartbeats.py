@@ -12,6 +12,7 @@ from agent.monitoring.scheduler import ScheduledCheck
 from agent.toolkit.clock import Clock
 from agent.toolkit.codec import dumps
 from agent.toolkit.errors import QuorateError
+from agent.toolkit.threads import in_thread
 from checks.heartbeat import HeartbeatOptions, LastHeartbeat, read_last_heartbeat
 from checks.network import ProbeFailed
 
@@ -37,7 +38,7 @@ class Heartbeats:
         for check, options in self._options.items():
             try:
                 async with asyncio.timeout(TIMEOUT_S), self._writing:
-                    last = await asyncio.to_thread(read_last_heartbeat, options.state_file)
+                    last = await in_thread(read_last_heartbeat, options.state_file)
                     if last is None or last.exit_code is None:
                         self.uncalled.add(check)
                     if last is None:
@@ -68,4 +69,4 @@ class Heartbeats:
 
     async def _write(self, options: HeartbeatOptions, exit_code: int | None) -> None:
         assert options.state_file is not None
-        await asyncio.to_thread(options.state_file.write, dumps(LastHeartbeat(self._clock.wall_s(), exit_code)))
+        await in_thread(options.state_file.write, dumps(LastHeartbeat(self._clock.wall_s(), exit_code)))

@@ -16,6 +16,7 @@ from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.repeated_warning import RepeatedWarning
+from agent.toolkit.threads import in_thread
 from agent.toolkit.waiting import cancel_and_wait, wait_for_event
 
 KEY_PREFIX = "_overviews/"
@@ -67,7 +68,7 @@ class OverviewExchange:
         return Overview(
             (
                 local_overview,
-                *await asyncio.to_thread(lambda: [unpack_overview(name, values[name], is_current=name in current) for name in names]),
+                *await in_thread(lambda: [unpack_overview(name, values[name], is_current=name in current) for name in names]),
             )
         )
 
@@ -90,7 +91,7 @@ class OverviewExchange:
         try:
             while self._is_requested():
                 self._changed.clear()
-                value = await asyncio.to_thread(pack_overview, await self.build_local_overview())
+                value = await in_thread(pack_overview, await self.build_local_overview())
                 try:
                     await self._coordinator.transact((Operation(Verb.SET, KEY_PREFIX + self._node, value=value),), TIMEOUT_S)
                     warning.clear()

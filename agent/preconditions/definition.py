@@ -89,7 +89,7 @@ class Context:
         """The same for an asynchronous test, if `build` reads files or imports."""
         if self.memory.get(build.__name__, (None,))[0] is self.configuration:
             return self.once(build)
-        return await in_thread(lambda: self.once(build), "precondition")
+        return await in_thread(self.once, build)
 
     @property
     def group(self) -> Group:

@@ -20,6 +20,7 @@ from agent.decision.view import MemberView, ServiceState, View
 from agent.preconditions.definition import Context, Observation, failed, passed, unknown
 from agent.toolkit.hosts import with_port
 from agent.toolkit.text import clean
+from agent.toolkit.threads import in_thread
 from checks.base import RunLog
 from checks.network import LOGIN_REJECTIONS, Failure, ProbeFailed, Progress, Reason, explain_os_error, timeout_failure
 from checks.tcp import try_connect
@@ -83,7 +84,7 @@ async def observe_members(context: Context, attempts_of: Callable[[Context], Ite
 
 async def failures_now(context: Context, name: str, attempts_of: Callable[[Context], Iterable[Attempt]]) -> tuple[LoginFailure, ...]:
     """Make every attempt on one member, whatever its state and the earlier results."""
-    failures = await _failures(_Attempts(await asyncio.to_thread(lambda: tuple(attempts_of(context)))), name, None)
+    failures = await _failures(_Attempts(await in_thread(lambda: tuple(attempts_of(context)))), name, None)
     return tuple(
         LoginFailure(purpose, clean(failure.sentence), failure.reason in LOGIN_REJECTIONS) for purpose, failure in failures.items()
     )

@@ -14,6 +14,7 @@ from agent.decision.severity import Severity
 from agent.preconditions.catalogue import applicable
 from agent.preconditions.definition import DEFAULT_INTERVAL_S, RunningAgent, Scope
 from agent.preconditions.testing import Tester
+from agent.toolkit.threads import in_thread
 from agent.toolkit.waiting import cancel_and_wait
 
 FIRST_TEST_WITHIN_S = 3.0
@@ -34,7 +35,7 @@ class PreconditionRunner:
 
     async def reconfigure(self, configuration: Configuration) -> None:
         """Start the tests that apply to the configuration. Those that applied before keep their results until they have run again."""
-        selected = await asyncio.to_thread(applicable, configuration, self._parts.node, self._parts.clock, self._agent)
+        selected = await in_thread(applicable, configuration, self._parts.node, self._parts.clock, self._agent)
         await cancel_and_wait(*self._tasks, timeout_s=STOP_TIMEOUT_S)
         previous = {(tester.precondition.name, tester.context.group_name): tester for tester in self._testers}
         testers = [previous.get((entry.name, context.group_name)) or Tester(entry, context) for entry, context in selected]

@@ -67,7 +67,7 @@ class Tester(ResultTracker):
                 observations.append(observation)  # noqa: PERF401 - see above
             return
         if self._thread is None or self._thread.done():  # a hung disk must not collect threads
-            self._thread = in_thread(lambda: list(islice(test, MAX_SUBJECTS)), "precondition")
+            self._thread = in_thread(lambda: list(islice(test, MAX_SUBJECTS)))
         found = await shielded(self._thread)
         observations += found
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from ipaddress import IPv4Interface, IPv6Interface
@@ -20,6 +19,7 @@ from agent.decision.view import EndpointView
 from agent.routing.endpoints import LeaderEndpoints
 from agent.toolkit.clock import Clock
 from agent.toolkit.extras import install_command
+from agent.toolkit.threads import in_thread
 
 EXTRAS: Mapping[str, str] = {"dns": "dns", "boto3": "route53", "pyroute2": "net"}
 """The quorate extra that installs each library."""
@@ -124,9 +124,7 @@ async def local_endpoints(
     """Return the endpoints that `node` updates while it leads the group, or None if it has none. Libraries are imported in a thread."""
     settings = configuration.groups[group]
     endpoints = (
-        await asyncio.to_thread(build_endpoints, group, settings, site_of_node(configuration, settings, node))
-        if node in settings.members
-        else ()
+        await in_thread(build_endpoints, group, settings, site_of_node(configuration, settings, node)) if node in settings.members else ()
     )
     for endpoint in endpoints:
         if isinstance(endpoint, PausableEndpoint):

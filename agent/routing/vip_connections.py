@@ -133,7 +133,7 @@ class VipConnections:
         """Add the connections that the reset has missed to the list, and close their sockets, which a proxy would keep for hours."""
         for source in (local_connections, forwarded_connections):
             with contextlib.suppress(OSError):
-                remaining = await in_thread(partial(source, address), "list")
+                remaining = await in_thread(source, address)
                 self._set_own(address, source, remaining | self._own.get((address, source), set()))
         if address not in self._held:
             await self._reset(address, TIMEOUT_S)
@@ -143,7 +143,7 @@ class VipConnections:
     async def _list_loop(self, address: Address, source: Source) -> None:
         while True:
             try:
-                connections, cpu_s = await in_thread(partial(_list_with_cost, source, address), "list")
+                connections, cpu_s = await in_thread(_list_with_cost, source, address)
             except OSError as error:
                 self._log_failure("list", error)
                 await asyncio.sleep(MAX_LIST_INTERVAL_S)
@@ -227,7 +227,7 @@ class VipConnections:
 async def _run_for(budget_s: float, work: Callable[[threading.Event], T]) -> T:
     """Run `work` in a thread, and ask it to stop when the time is up or the caller is cancelled."""
     stop = threading.Event()
-    result = in_thread(partial(work, stop), "connections")
+    result = in_thread(work, stop)
     try:
         await wait_for_future(result, budget_s)
     except asyncio.CancelledError:

@@ -31,6 +31,7 @@ from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import CoordinationError, QuorateError, UsageError
 from agent.toolkit.files import sync_directory
 from agent.toolkit.system.mounts import missing_mount
+from agent.toolkit.threads import in_thread
 from agent.watchdog.process import kill_tree
 
 TIMEOUT_S = 300
@@ -146,7 +147,7 @@ async def _create_cluster(final: PostgresInstance, section: Postgres) -> None:
     staging_dir = final.data_dir.with_name(f"{final.data_dir.name}.quorate.new")
     instance = replace(final, data_dir=staging_dir)
     data_dir_args = ("-D", str(staging_dir))
-    await asyncio.to_thread(kill_tree, str(staging_dir), os.geteuid(), REQUEST_TIMEOUT_S)  # left over from an interrupted run
+    await in_thread(kill_tree, str(staging_dir), os.geteuid(), REQUEST_TIMEOUT_S)  # left over from an interrupted run
     shutil.rmtree(staging_dir, ignore_errors=True)
     await _run(
         instance, "initdb", *data_dir_args, "-U", instance.admin.user, "-A", "trust", "-E", "UTF8", "--locale=C.UTF-8", "--data-checksums"
@@ -156,7 +157,7 @@ async def _create_cluster(final: PostgresInstance, section: Postgres) -> None:
     (staging_dir / "pg_hba.conf").write_text(PG_HBA, encoding="utf-8")
     await _run(instance, "pg_ctl", "start", "-w", *data_dir_args, "-l", str(instance.log_file), "-o", "-c listen_addresses=")
     try:
-        await asyncio.to_thread(_create_roles, instance, section)
+        await in_thread(_create_roles, instance, section)
     finally:
         await _run(instance, "pg_ctl", "stop", "-w", *data_dir_args)
     await _run(instance, "initdb", "--sync-only", *data_dir_args)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import fcntl
 import os
@@ -33,6 +32,7 @@ from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import CoordinationError, QuorateError, UsageError
 from agent.toolkit.instant import observer_elapsed_s
 from agent.toolkit.system.mounts import missing_mount
+from agent.toolkit.threads import in_thread
 from agent.toolkit.time_text import format_time
 
 PROGRESS_INTERVAL_S = 2.0
@@ -72,13 +72,13 @@ async def create(configuration: Configuration, group: str, node: str, request: R
         return _reason_data_exists(entries, group, section.members) if has_lease else reason_group_is_not_new(entries, group, others)
 
     async def require_no_data() -> None:
-        await asyncio.to_thread(_require_empty, stanza.instance)
+        await in_thread(_require_empty, stanza.instance)
         if reason := await poll_coordinator(configuration, group, find_obstacle, report):
             raise ActionError(f"{reason}. To restore a running group, use `quorate restore`")
 
     takeover = None if request.is_copy else Takeover(stanza, claim_of(configuration, group, SystemClock().wall_s()), report)
     try:
-        await asyncio.to_thread(_require_empty, stanza.instance)
+        await in_thread(_require_empty, stanza.instance)
         with restore_lock(stanza.instance.data_dir.parent):
             await require_no_data()
             if takeover is not None:
@@ -173,8 +173,8 @@ async def _restore(
     source = await find_source(stanza, search, report)
     if takeover is not None:
         await takeover.confirm(source.repository)
-    if await asyncio.to_thread(data_dir.is_mount):
-        await asyncio.to_thread(require_space, data_dir, staged_bytes(source.backup.size_bytes) + RESERVE_BYTES, "the restored data")
+    if await in_thread(data_dir.is_mount):
+        await in_thread(require_space, data_dir, staged_bytes(source.backup.size_bytes) + RESERVE_BYTES, "the restored data")
     stage = Stage(stanza, data_dir.with_name(f"{data_dir.name}.quorate-restore"), Supervision(progress_reporter(report)))
     try:
         staged = await restore_best(stage, search, source, source.highest_timeline, report, maps_tablespaces=False)
@@ -187,7 +187,7 @@ async def _restore(
         await require_no_data()  # again, because a restore takes long
         if takeover is not None:
             await takeover.confirm(source.repository)
-        await asyncio.to_thread(_install, instance, stage.instance.data_dir, COPY_SETTINGS if request.is_copy else {})
+        await in_thread(_install, instance, stage.instance.data_dir, COPY_SETTINGS if request.is_copy else {})
     finally:
         await stage.discard()
     if takeover is not None:
@@ -195,7 +195,7 @@ async def _restore(
     commit = staged.replayed.last_commit_wall_s
     last = "nothing was committed after it" if commit is None else f"the last commit is of {format_time(commit)}"
     lines = [f"restored backup {source.backup.label} from repository {source.repository} into {data_dir}; {last}"]
-    if wal_dir and not await asyncio.to_thread((data_dir / external_directories.WAL).is_symlink):
+    if wal_dir and not await in_thread((data_dir / external_directories.WAL).is_symlink):
         lines.append(f"WARNING: pg_wal was a link to {wal_dir}, and is now in the data directory. See docs/restore.md to move it back")
     problems = [f"{error}. If it was being dropped, restore again with an earlier --to" for error in staged.unreadable.values()]
     problems += [f"the role {role} is not in the backup. Create it, because quorate needs it" for role in missing]

@@ -27,6 +27,7 @@ from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import QuorateError, UsageError
 from agent.toolkit.system.mounts import missing_mount
 from agent.toolkit.text import pluralise
+from agent.toolkit.threads import in_thread
 
 QUERY_TIMEOUT_S = 3.0
 COPY_NOTE = "This copy does not write to the repositories. Give it repositories of its own, or remove its backups section"
@@ -66,7 +67,7 @@ async def create(configuration: Configuration, group: str, node: str, request: R
                 await _require_no_data(instance, others)  # again, because a restore takes long
                 if not request.is_copy:
                     await _require_original_stopped(restic, source)
-                await asyncio.to_thread(install, instance, stage.finished_dir)
+                await in_thread(install, instance, stage.finished_dir)
             finally:
                 await stage.discard()
             if not request.is_copy:
@@ -129,7 +130,7 @@ async def _take_over(restic: Restic, source: Source, report: Callable[[str], Non
 
 
 async def _require_no_data(instance: RedisInstance, others: Mapping[str, Address]) -> None:
-    await asyncio.to_thread(_require_empty, instance)
+    await in_thread(_require_empty, instance)
     for name, address in others.items():
         try:
             async with asyncio.timeout(QUERY_TIMEOUT_S), connected(address) as session:

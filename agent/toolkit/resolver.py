@@ -51,7 +51,7 @@ class Resolver:
         key = (asyncio.get_running_loop(), host)
         pending = self._pending.get(key)
         if pending is None:
-            pending = self._pending[key] = in_thread(lambda: self._look_up(host), f"lookup {host}")
+            pending = self._pending[key] = in_thread(self._look_up, host)
             pending.add_done_callback(lambda _: self._pending.pop(key))
         return await shielded(pending)
 

@@ -1,41 +1,47 @@
-"""Threads for blocking calls: one for a single call, or a `Worker` that runs jobs in order. Disk I/O never blocks the event loop.
+"""The only way off the event loop. Every blocking call runs in a `Worker`, which is one thread with a bounded queue.
 
-A disk can hang for minutes. The caller then gets `JobTimeout` at its deadline, which shows whether the job was stopped before its change
-(`was_cancelled`) or may still complete. A job whose caller has stopped waiting never starts. The queue is bounded and the thread is a
-daemon, so a hung disk never keeps the agent from exiting.
+`in_thread` gives a call an idle worker, so that it waits for no other call. A part whose writes must stay in order keeps a worker of its
+own. A disk can hang for minutes, so the threads are daemons, which never keep the agent from exiting.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import queue
 import threading
+import weakref
 from collections.abc import Callable
+from contextvars import ContextVar, copy_context
 from functools import partial
-from typing import TypeVar
+from typing import Any, ParamSpec, TypeVar
 
 QUEUE_LIMIT = 64
+MAX_IDLE_WORKERS = 4
+MAX_ABANDONED_CALLS = 8
+"""How many calls of one function may still be running after their callers have given up. Further calls wait for one of them."""
 
+P = ParamSpec("P")
 T = TypeVar("T")
 
+OWNER: ContextVar[str] = ContextVar("owner", default="")
+"""On whose behalf a task works, such as a group. The abandoned calls of one owner never delay another."""
 
-def in_thread(work: Callable[[], T], name: str = "call") -> asyncio.Future[T]:
-    """Run `work` in a new daemon thread, and return a future for its result. If it hangs, the agent can still exit.
 
-    The caller enforces the deadline. Work that is no longer awaited runs to its end, and its result is discarded.
+def in_thread(function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> asyncio.Future[T]:
+    """Start a blocking call, and return a future for its result. The caller enforces the deadline.
+
+    A call that is no longer awaited runs to its end, and its result is discarded.
     """
     loop = asyncio.get_running_loop()
+    if (pool := _POOLS.get(loop)) is None:
+        pool = _POOLS[loop] = _Pool()
+        weakref.finalize(loop, pool.stop)
     future: asyncio.Future[T] = loop.create_future()
-
-    def run() -> None:
-        try:
-            settle = partial(future.set_result, work())
-        except Exception as error:  # noqa: BLE001 - it is passed to the waiter
-            settle = partial(future.set_exception, error)
-        _deliver(loop, future, settle)
-
-    threading.Thread(target=run, daemon=True, name=name[:15]).start()
+    call = partial(function, *args, **kwargs)
+    kind = (OWNER.get(), getattr(call.func, "__code__", call.func))
+    pool.start(kind, partial(copy_context().run, call), future)
     return future
 
 
@@ -81,28 +87,21 @@ class Ticket:
 
 
 class Worker:
-    """One thread and its bounded queue. The thread starts with the first job."""
+    """One thread and its bounded queue. The thread starts with the first job. A job whose caller has stopped waiting never starts."""
 
     def __init__(self, name: str) -> None:
-        self._jobs: queue.Queue[Callable[[], object]] = queue.Queue(QUEUE_LIMIT)
+        self._jobs: queue.SimpleQueue[Callable[[], object]] = queue.SimpleQueue()
         self._thread = threading.Thread(target=self._serve, name=name, daemon=True)
         self._stopped = False
 
     async def run(self, work: Callable[[Ticket], T], timeout_s: float) -> T:
         """Run `work` in the thread, and return its result or raise its error. Raises `JobTimeout` on a timeout, or if the queue is full."""
-        loop = asyncio.get_running_loop()
-        future: asyncio.Future[T] = loop.create_future()
+        future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
         ticket = Ticket()
 
         def job() -> None:
-            if ticket.withdrawn:
-                return
-            try:
-                result = work(ticket)
-            except Exception as error:  # noqa: BLE001 - it is passed to the waiter
-                _deliver(loop, future, partial(future.set_exception, error))
-            else:
-                _deliver(loop, future, partial(future.set_result, result))
+            if not ticket.withdrawn:
+                _run(partial(work, ticket), future)
 
         if not self.post(job):
             raise JobTimeout(was_cancelled=True)
@@ -116,32 +115,79 @@ class Worker:
             future.cancel()
 
     def post(self, job: Callable[[], object]) -> bool:
-        """Queue a job without waiting for it. The job must not raise. Return False if the queue is full or the worker has stopped."""
-        if self._stopped:
+        """Queue a job without waiting for it. The job must not raise. Return False if the worker cannot take it."""
+        if self._stopped or self._jobs.qsize() >= QUEUE_LIMIT:
             return False
-        try:
-            self._jobs.put_nowait(job)
-        except queue.Full:
-            return False
-        with contextlib.suppress(RuntimeError):  # the thread is already running
-            self._thread.start()
+        if self._thread.ident is None:
+            try:
+                self._thread.start()
+            except RuntimeError:  # the process may have no more threads
+                return False
+        self._jobs.put(job)
         return True
 
     def stop(self) -> None:
         """Stop the thread after its current job. Queued jobs are not run."""
         self._stopped = True
-        with contextlib.suppress(queue.Full):
-            self._jobs.put_nowait(lambda: None)
+        self._jobs.put(lambda: None)
 
     def _serve(self) -> None:
         while not self._stopped:
             self._jobs.get()()
 
 
-def _deliver(loop: asyncio.AbstractEventLoop, future: asyncio.Future[T], settle: Callable[[], None]) -> None:
-    def settle_if_awaited() -> None:
+class _Pool:
+    """The workers of `in_thread` for one event loop."""
+
+    def __init__(self) -> None:
+        self._idle: list[Worker] = []
+        self._running: dict[object, set[asyncio.Future[Any]]] = {}
+        self._waiting: dict[asyncio.Future[Any], tuple[object, Callable[[], object]]] = {}
+
+    def start(self, kind: object, call: Callable[[], object], future: asyncio.Future[Any]) -> None:
+        if sum(other.cancelled() for other in self._running.get(kind, ())) >= MAX_ABANDONED_CALLS:
+            self._waiting[future] = kind, call
+            future.add_done_callback(lambda _: self._waiting.pop(future, None))
+            return
+        worker = self._idle.pop() if self._idle else Worker("call")
+        if worker.post(partial(_run, call, future, partial(self._finish, kind, future, worker))):
+            self._running.setdefault(kind, set()).add(future)
+        else:
+            future.set_exception(OSError(errno.EAGAIN, "cannot start a thread"))
+
+    def _finish(self, kind: object, future: asyncio.Future[Any], worker: Worker) -> None:
+        self._running[kind].remove(future)
+        if not self._running[kind]:
+            del self._running[kind]
+        if len(self._idle) < MAX_IDLE_WORKERS:
+            self._idle.append(worker)
+        else:
+            worker.stop()
+        for waiter, (waiting_kind, _) in list(self._waiting.items()):
+            if waiting_kind == kind and not waiter.done():
+                self.start(*self._waiting.pop(waiter), waiter)
+
+    def stop(self) -> None:
+        for worker in self._idle:
+            worker.stop()
+
+
+_POOLS: weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, _Pool] = weakref.WeakKeyDictionary()
+
+
+def _run(call: Callable[[], T], future: asyncio.Future[T], on_end: Callable[[], None] = lambda: None) -> None:
+    """Make the call in this thread. On the future's loop, call `on_end` and then deliver the result."""
+    try:
+        settle = partial(future.set_result, call())
+    except StopIteration as error:  # which a future cannot carry
+        settle = partial(future.set_exception, RuntimeError(repr(error)))
+    except BaseException as error:  # noqa: BLE001 - it is passed to the waiter
+        settle = partial(future.set_exception, error)
+
+    def deliver() -> None:
+        on_end()
         if not future.done():
             settle()
 
     with contextlib.suppress(RuntimeError):  # the loop is closed, so there is no waiter
-        loop.call_soon_threadsafe(settle_if_awaited)
+        future.get_loop().call_soon_threadsafe(deliver)

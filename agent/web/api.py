@@ -21,6 +21,7 @@ from agent.reporting.metrics import Metrics
 from agent.reporting.status import GroupStatus
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.text import without_controls
+from agent.toolkit.threads import in_thread
 from agent.web.single_flight import CachedResponse, SingleFlight
 from agent.web.source import GroupSource, StatusSource
 from agent.web.streams import WRITE_TIMEOUT_S, Streams
@@ -100,7 +101,7 @@ class ApiHandlers:
         content_type = content_type_for(",".join(request.headers.getall("Accept", [])))
 
         async def build() -> CachedResponse:
-            return CachedResponse(await asyncio.to_thread(render, self._metrics, self._source.status(), content_type), content_type)
+            return CachedResponse(await in_thread(render, self._metrics, self._source.status(), content_type), content_type)
 
         return await self._cached_flight.respond(request, content_type, build)
 

@@ -10,6 +10,8 @@ import ipaddress
 import struct
 from pathlib import Path
 
+from agent.toolkit.threads import in_thread
+
 TIMEOUT_S = 2.0
 IPV6 = 6
 STATE = 3
@@ -25,7 +27,7 @@ async def uid_of_peer(peer: Address, local: Address) -> int | None:
     """Return the uid that owns the other end of the connection, as this process sees users, or None if it cannot be determined."""
     try:
         async with asyncio.timeout(TIMEOUT_S):
-            return await asyncio.to_thread(find_uid, peer, local)
+            return await in_thread(find_uid, peer, local)
     except (OSError, ValueError, TimeoutError):
         return None
 

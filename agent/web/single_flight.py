@@ -14,6 +14,7 @@ from functools import partial
 
 from aiohttp import web
 
+from agent.toolkit.threads import in_thread
 from agent.toolkit.waiting import shielded
 
 CHUNK_BYTES = 32 << 10
@@ -88,4 +89,4 @@ async def _build_after_yield(build: Callable[[], Awaitable[CachedResponse]]) -> 
 
 
 async def _gzipped(cached: CachedResponse) -> CachedResponse:
-    return replace(cached, body=await asyncio.to_thread(gzip.compress, cached.body, 1), is_gzipped=True)
+    return replace(cached, body=await in_thread(gzip.compress, cached.body, 1), is_gzipped=True)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable
 from datetime import UTC
 from typing import TypeVar
@@ -15,6 +14,7 @@ from agent.monitoring.availability.csv_export import omissions, outages_csv, sub
 from agent.monitoring.availability.period import DEFAULT_PERIOD, parse_period
 from agent.monitoring.availability.report import MAX_BARS, MAX_OUTAGES, MAX_PATTERNS, UptimeReport
 from agent.toolkit.text import clean
+from agent.toolkit.threads import in_thread
 from agent.web.api import cached_json
 from agent.web.single_flight import CachedResponse, SingleFlight
 from agent.web.source import StatusSource
@@ -38,8 +38,8 @@ async def read(source: StatusSource, single_flight: SingleFlight, request: web.R
     async def build() -> CachedResponse:
         report = await source.uptime(query)
         if name == "json":
-            return await asyncio.to_thread(cached_json, report)
-        text = await asyncio.to_thread(CSV_FORMATS[name], report)
+            return await in_thread(cached_json, report)
+        text = await in_thread(CSV_FORMATS[name], report)
         return CachedResponse(text.encode(), "text/csv; charset=utf-8", headers=_csv_headers(report, lists_outages=name == "outages-csv"))
 
     return await single_flight.respond(request, f"uptime {request.query_string}", build)

@@ -7,7 +7,6 @@ an error.
 
 from __future__ import annotations
 
-import asyncio
 import json
 import math
 from collections.abc import AsyncIterator, Callable
@@ -24,6 +23,7 @@ from agent.toolkit.files import open_regular
 from agent.toolkit.security.certificates import certificates_in
 from agent.toolkit.security.masking import remember
 from agent.toolkit.security.tls import Pem
+from agent.toolkit.threads import in_thread
 from checks.command import output_of
 from checks.http_client import HttpClient, HttpSession
 from checks.network import ProbeFailed, Progress, Reason
@@ -83,7 +83,7 @@ class ClusterAuth:
         `now_wall_s` is the last known time on the cluster's clock.
         """
         progress.enter("reading the credentials", local_reason=Reason.LOCAL)
-        access = await asyncio.to_thread(self._load_access)  # parsing the largest permitted kubeconfig takes seconds
+        access = await in_thread(self._load_access)  # parsing the largest permitted kubeconfig takes seconds
         credentials = await self._credentials(access, progress, now_wall_s)
         token = "" if credentials.token is None else credentials.token.get_secret_value().strip()
         if not token.isprintable():

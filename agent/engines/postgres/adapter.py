@@ -53,6 +53,7 @@ from agent.engines.postgres.wanted_settings import WantedSettings, wanted_settin
 from agent.toolkit.background_poller import BackgroundPoller
 from agent.toolkit.clock import Clock, SystemClock
 from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.threads import in_thread
 from agent.watchdog.deadline import TargetKind
 from checks.base import RunLog
 from checks.network import ProbeFailed, Progress
@@ -186,7 +187,7 @@ class PostgresAdapter:
     async def _renew_password(self) -> str:
         """Update the password file, which the WAL receiver reads each time it connects. Return a warning or ""."""
         try:
-            await asyncio.to_thread(renew_passfile, self._instance)
+            await in_thread(renew_passfile, self._instance)
         except (ActionError, OSError) as error:
             return f"cannot update the password file for replication user {self._instance.replication.user}: {error}"
         return ""
@@ -231,9 +232,7 @@ class PostgresAdapter:
                     inventory = await read_inventory(
                         connection, MAINTENANCE_TIMEOUT_S, self._reader.minimum_settings if is_standby else None
                     )
-                    has_old_binary = await asyncio.to_thread(
-                        runs_old_binary, self.main_pid(), (self._instance.bin_dir or Path()) / "postgres"
-                    )
+                    has_old_binary = await in_thread(runs_old_binary, self.main_pid(), (self._instance.bin_dir or Path()) / "postgres")
                     inventory = replace(inventory, has_old_binary=has_old_binary, settings_warning=settings_warning)
                     self._inventory = replace(inventory, has_fallen_back=bool(await self._settings.start_failure()))
                 return next(maintenance_warnings(maintenance), "")
@@ -357,7 +356,7 @@ class PostgresAdapter:
     async def rejoin(self, leader: str, mode: RejoinMode, guard: Guard) -> None:
         await correct_modes(self._instance)
         args = self._instance, self._session, self._upstream(leader)
-        if self._clone is not None and mode is RejoinMode.COPY and not await asyncio.to_thread(is_initialised, self.data_dir):
+        if self._clone is not None and mode is RejoinMode.COPY and not await in_thread(is_initialised, self.data_dir):
             self._rejoining = self._clone(*args[1:])
         else:
             self._rejoining = Rewind(*args) if mode is RejoinMode.REWIND else Copy(*args, deletes_first=mode is RejoinMode.REPLACE)
@@ -378,7 +377,7 @@ class PostgresAdapter:
         self, sync_names: tuple[str, ...] | None, promotions: tuple[Promotion, ...], guard: Guard, *, may_start_alone: bool = False
     ) -> None:
         highest = max([self._archived_timeline, self._backed_up_timeline, *(promotion.timeline for promotion in promotions)])
-        if await asyncio.to_thread(is_isolated, self.data_dir):
+        if await in_thread(is_isolated, self.data_dir):
             highest = await self._latest_archived_timeline(highest)
         await create_member_slots(self._session, self._upstreams)
         if self._instance.keeps_logical_slots:
@@ -388,7 +387,7 @@ class PostgresAdapter:
         self._reader.effective_sync = None  # forget an earlier promotion's value: the same names may be set again, and take effect later
         promoted = await action.apply(guard)
         with contextlib.suppress(ActionError, OSError):  # a failure costs an absent member a base backup
-            await asyncio.to_thread(restore_partial_segment, self.data_dir, promoted.timeline)
+            await in_thread(restore_partial_segment, self.data_dir, promoted.timeline)
         if promoted.waited_from_start:  # whatever was acknowledged before this promotion is below its switch point
             self._reader.effective_sync = (sync_names or (), promoted.switch_lsn)
         with contextlib.suppress(ActionError, ProbeFailed):  # for the history, because the old primary may not have seen a recent change
@@ -402,7 +401,7 @@ class PostgresAdapter:
         with contextlib.suppress(ActionError, psycopg.Error, TimeoutError):
             async with asyncio.timeout(ARCHIVE_TIMEOUT_S):
                 if command := await configured_restore_command(self._instance, self._session):
-                    local_timeline = await asyncio.to_thread(newest_timeline, self.data_dir)
+                    local_timeline = await in_thread(newest_timeline, self.data_dir)
                     return await latest_timeline(self._instance, command, max(local_timeline, timeline))
         return timeline
 
@@ -515,7 +514,7 @@ class StorageMeter:
 
     async def _measure(self) -> str:
         with contextlib.suppress(OSError):
-            directory = await asyncio.to_thread(rejoin.backup_volume, self._instance.data_dir)
+            directory = await in_thread(rejoin.backup_volume, self._instance.data_dir)
             self._measured = await self._read_data_bytes(), directory
         return ""
 
@@ -524,7 +523,7 @@ class StorageMeter:
         try:
             return int((await session.rows(rejoin.SIZE_QUERY))[0][0])
         except (ActionError, psycopg.Error):
-            return await asyncio.to_thread(rejoin.tables_bytes, self._instance.data_dir)
+            return await in_thread(rejoin.tables_bytes, self._instance.data_dir)
         finally:
             await session.disconnect()
 

@@ -45,6 +45,7 @@ from agent.engines.postgres.settings import instance_and_upstreams
 from agent.reporting.backup_status import BackupEntry, RepositoryStatus, TimeRange, utc_text
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.instant import Instant, has_passed
+from agent.toolkit.threads import in_thread
 
 SERVER = """
 SELECT pg_is_in_recovery(), (SELECT system_identifier FROM pg_control_system()), coalesce(last_archived_wal, ''),
@@ -159,8 +160,8 @@ class PostgresBackups(BackupTool):
     async def _server(self) -> _Server:
         is_standby, system_id, last_archived, replayed, settings = self._row_for_root or await self._query(SERVER)
         try:
-            timeline = await asyncio.to_thread(files.newest_timeline, self._instance.data_dir)
-            history = History(timeline, await asyncio.to_thread(files.read_history, self._instance.data_dir, timeline))
+            timeline = await in_thread(files.newest_timeline, self._instance.data_dir)
+            history = History(timeline, await in_thread(files.read_history, self._instance.data_dir, timeline))
         except OSError as error:
             raise ActionError(f"cannot read the timeline history on {self.node}: {error_summary(error)}") from error
         is_copy = settings["archive_mode"] == "off" and has_copy_settings(await self._auto_conf())
@@ -168,7 +169,7 @@ class PostgresBackups(BackupTool):
 
     async def _auto_conf(self) -> list[str]:
         try:
-            return await asyncio.to_thread(files.read_auto_conf, self._instance.data_dir)
+            return await in_thread(files.read_auto_conf, self._instance.data_dir)
         except OSError as error:
             raise ActionError(f"cannot read {files.AUTO_CONF} on {self.node}: {error_summary(error)}") from error
 
@@ -322,7 +323,7 @@ class PostgresBackups(BackupTool):
             archived = await self._stanza.archived(repository)
         history = server.history if server is not None and is_same_cluster else await self._newest_history(repository, archived)
         last_archived = server.last_archived if server is not None and is_same_cluster and not server.is_standby else ""
-        status, missing = await asyncio.to_thread(_status, repository, incomplete, archived, history, last_archived)
+        status, missing = await in_thread(_status, repository, incomplete, archived, history, last_archived)
         unusable = {entry.label for entry in status.backups if not entry.is_usable}
         self._expected[number] = (*missing, *(backup.start_segment for backup in repository.backups if backup.label in unusable))
         if server is not None and not is_same_cluster:
@@ -360,7 +361,7 @@ class PostgresBackups(BackupTool):
         return ""
 
     async def archive_lag_s(self, now_wall_s: float) -> float | None:
-        since_wall_s = await asyncio.to_thread(archive_gaps.waiting_since_wall_s, self._instance.data_dir)
+        since_wall_s = await in_thread(archive_gaps.waiting_since_wall_s, self._instance.data_dir)
         return 0.0 if since_wall_s is None else max(0.0, now_wall_s - since_wall_s)
 
     async def archive_now(self) -> None:
@@ -379,7 +380,7 @@ class PostgresBackups(BackupTool):
         while True:
             await asyncio.sleep(WATCH_ARCHIVER_S)
             with contextlib.suppress(ActionError, OSError):  # the check reports a bad configuration and unarchived WAL
-                waiting = await asyncio.to_thread(files.waiting_for_archive, self._instance.data_dir)
+                waiting = await in_thread(files.waiting_for_archive, self._instance.data_dir)
                 overdue = waiting & previous
                 previous = waiting
                 if overdue and len(await self.repository_numbers()) > 1:
@@ -390,7 +391,7 @@ class PostgresBackups(BackupTool):
     async def repair(self, number: int) -> Repair:
         if (missing := self._missing.get(number)) is None:
             raise ActionError("cannot check the WAL archive, because Postgres did not respond")
-        absent = await asyncio.to_thread(archive_gaps.send_again, self._instance.data_dir, missing)
+        absent = await in_thread(archive_gaps.send_again, self._instance.data_dir, missing)
         return Repair(len(absent) < len(missing), absent)
 
     async def supply(self, wanted: tuple[str, ...]) -> int:
@@ -401,7 +402,7 @@ class PostgresBackups(BackupTool):
         except ActionError:
             history = History(0)
             replayed_lsn = 0
-        paths = await asyncio.to_thread(archive_gaps.complete_files, self._instance.data_dir, wanted, history, replayed_lsn)
+        paths = await in_thread(archive_gaps.complete_files, self._instance.data_dir, wanted, history, replayed_lsn)
 
         async def send(number: int) -> None:
             for path in paths:

@@ -19,6 +19,7 @@ from agent.engines.contract import SettingsRefused
 from agent.engines.postgres.probe import declines_tls
 from agent.engines.postgres.reader import target_of
 from agent.engines.postgres.wanted_settings import WantedSettings
+from agent.toolkit.threads import in_thread
 from checks.base import RunLog
 from checks.network import Progress
 from checks.postgres.client import connect
@@ -72,7 +73,7 @@ async def require_loaded(
         raise SettingsRefused([Problem(wanted.rules_place[:-1], "Postgres did not reload its configuration; see its log for the cause")])
     place = next((wanted.places[name] for name in wanted.changed_from(old.parameters) if name.lower().startswith("ssl")), None)
     if place is not None and has_tls:
-        if cause := await asyncio.to_thread(tls_reload_error, log_sizes) or await _unreadable_tls_file(instance):
+        if cause := await in_thread(tls_reload_error, log_sizes) or await _unreadable_tls_file(instance):
             raise SettingsRefused([Problem(place, f"Postgres rejects the TLS settings: {cause}")])
         if await declines_tls(wanted.logins[1].target):
             sentence = "Postgres could not turn TLS on; check ssl_cert_file and ssl_key_file, and see the server's log for the cause"

@@ -30,6 +30,7 @@ from agent.engines.postgres.reader import TRANSIENT_REASONS
 from agent.engines.postgres.wanted_settings import WantedSettings, validate_parameters
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.text import clean
+from agent.toolkit.threads import in_thread
 from checks.network import ProbeFailed
 
 _ERRORS = (ActionError, OSError, psycopg.Error, ProbeFailed)
@@ -64,7 +65,7 @@ class ManagedSettings:
         """Start the server with the wanted parameters. If it fails to, or locks clients out, start it with those of its last start."""
         self._is_reconciled = False
         is_stopped = current_postmaster(self._instance.data_dir) is None
-        fallback = await asyncio.to_thread(self._prepare_start) if is_stopped else None
+        fallback = await in_thread(self._prepare_start) if is_stopped else None
         self._is_trying_start = fallback is not None
         try:
             if fallback is None or self._wanted is None:
@@ -73,7 +74,7 @@ class ManagedSettings:
                 await self._fall_back(self._wanted, fallback, start_server, reason)
             if fallback is not None or (is_stopped and self._wanted is not None and self._wanted.parameters):
                 with contextlib.suppress(ActionError, OSError):
-                    await asyncio.to_thread(self._files.record_start)
+                    await in_thread(self._files.record_start)
         finally:
             self._is_trying_start = False
 
@@ -102,19 +103,19 @@ class ManagedSettings:
     async def _fall_back(self, wanted: WantedSettings, fallback: str, start_server: StartServer, reason: str) -> None:
         """Start the server with the previous parameters. If it fails in the same way, they were not the cause, and are not kept."""
         try:
-            failed = await asyncio.to_thread(self._files.current)
-            await asyncio.to_thread(self._files.record_failure, failed, reason)
-            await asyncio.to_thread(self._files.write, fallback)
+            failed = await in_thread(self._files.current)
+            await in_thread(self._files.record_failure, failed, reason)
+            await in_thread(self._files.write, fallback)
         except OSError:
             raise ActionError(reason) from None
         try:
             await self._start_again(start_server)
         except ActionError:
             if current_postmaster(self._instance.data_dir) is None:
-                await asyncio.to_thread(self._withdraw_fallback, failed)
+                await in_thread(self._withdraw_fallback, failed)
             raise
         if await lockouts.lockout_after_start(wanted) == reason:
-            await asyncio.to_thread(self._withdraw_fallback, failed)
+            await in_thread(self._withdraw_fallback, failed)
             await self._start_again(start_server)
 
     def _withdraw_fallback(self, parameters: str) -> None:
@@ -130,7 +131,7 @@ class ManagedSettings:
     async def start_failure(self) -> str:
         """Return why the server did not start with the wanted parameters, or "" if it has not failed to."""
         with contextlib.suppress(ActionError, OSError):
-            return "" if self._wanted is None else await asyncio.to_thread(self._files.failure, self._wanted.text)
+            return "" if self._wanted is None else await in_thread(self._files.failure, self._wanted.text)
         return ""
 
     # ------------------------------------------------------------------ reloads
@@ -182,13 +183,13 @@ class ManagedSettings:
             self._wanted = wanted
             self._refusal = ""
             with contextlib.suppress(OSError):
-                await asyncio.to_thread(self._files.forget_failure)
+                await in_thread(self._files.forget_failure)
         return tuple(notes)
 
     async def _apply(self, wanted: WantedSettings, *, is_reload: bool) -> list[str]:
         is_used = any(settings is not None and (settings.parameters or settings.rules) for settings in (wanted, self._wanted))
         try:
-            if not await asyncio.to_thread(is_initialised, self._instance.data_dir):
+            if not await in_thread(is_initialised, self._instance.data_dir):
                 return []
             is_stopped = current_postmaster(self._instance.data_dir) is None
             failure = None if is_stopped else await lockouts.admin_failure(wanted)
@@ -206,34 +207,34 @@ class ManagedSettings:
 
     async def _prepare_for_later(self, wanted: WantedSettings) -> None:
         """Validate the parameters, and write those of a stopped server, which an operator may start. The rules wait for its start."""
-        if not await asyncio.to_thread(self._files.is_in_place, wanted.text):
+        if not await in_thread(self._files.is_in_place, wanted.text):
             await self._validate(wanted)
             if current_postmaster(self._instance.data_dir) is None and not self._is_trying_start:
-                await asyncio.to_thread(self._files.write, wanted.text)
+                await in_thread(self._files.write, wanted.text)
 
     async def _validate(self, wanted: WantedSettings) -> None:
-        current = await asyncio.to_thread(self._files.current)
+        current = await in_thread(self._files.current)
         if risks := wanted.risks(current):
             raise SettingsRefused(risks)
         if not current or not await rejection_of(self._instance, {}):
             await validate_parameters(self._instance, wanted)
             return
-        await asyncio.to_thread(self._files.write, "")  # or an invalid parameter in that file could never be corrected
+        await in_thread(self._files.write, "")  # or an invalid parameter in that file could never be corrected
         try:
             await validate_parameters(self._instance, wanted)
         finally:
-            await asyncio.to_thread(self._files.write, current)
+            await in_thread(self._files.write, current)
 
     async def _apply_to_running(self, wanted: WantedSettings, *, keeps_parameters: bool, is_locked_out: bool) -> list[str]:
-        found = await asyncio.to_thread(self._files.contents, await self._hba_file())
+        found = await in_thread(self._files.contents, await self._hba_file())
         new = found.changed_to(found.parameters if keeps_parameters else wanted.text, (*wanted.own_rules, *wanted.rules))
-        working = await asyncio.to_thread(self._files.working)
+        working = await in_thread(self._files.working)
         if working is None and not (found.parameters or found.rules or new.parameters or new.rules):
             return []
         if working is not None and (working.parameters, working.rules) != (found.parameters, found.rules):
             old = found.changed_to(working.parameters, working.rules)  # what was found has never been proven
         else:
-            fallback = await asyncio.to_thread(self._files.fallback) if is_locked_out and working is None else None
+            fallback = await in_thread(self._files.fallback) if is_locked_out and working is None else None
             old = found if fallback is None else replace(found, parameters=fallback)
         if old != found or is_locked_out:
             await self._load(old)
@@ -241,7 +242,7 @@ class ManagedSettings:
         if is_locked_out:
             self._is_reconciled = False  # the cause may pass
         else:
-            await asyncio.to_thread(self._files.record_working, old)
+            await in_thread(self._files.record_working, old)
         if new == old:
             return ["Postgres refuses new sessions"] if is_locked_out else await describe_values(self._instance, wanted, ())
         if new.parameters != old.parameters and not keeps_parameters:
@@ -253,7 +254,7 @@ class ManagedSettings:
         before = await lockouts.local_lockouts(wanted)
         if lockouts.ADMIN not in before:
             before |= lockouts.remote_lockouts(wanted, await self._ask_other_nodes())
-        sizes = await asyncio.to_thread(log_sizes, self._instance)
+        sizes = await in_thread(log_sizes, self._instance)
         signalled_wall_s = SystemClock().wall_s()
         try:
             await self._load(new)
@@ -265,7 +266,7 @@ class ManagedSettings:
             changed = {line.partition(" = ")[0] for line in {*old.parameters.splitlines()[1:]} ^ {*new.parameters.splitlines()[1:]}}
             if not lockout:
                 notes = await describe_values(self._instance, wanted, changed)
-                await asyncio.to_thread(self._files.record_working, new)
+                await in_thread(self._files.record_working, new)
                 nodes = ", ".join(node for node, failures in answers.items() if failures == ())
                 return [*notes, f"new logins work from {nodes}" if nodes else "no other node has confirmed a new login"]
         except BaseException:
@@ -280,7 +281,7 @@ class ManagedSettings:
         raise SettingsRefused([Problem(place, f"with these settings, {lockout}. {outcome}")])
 
     async def _load(self, contents: Contents) -> None:
-        await asyncio.to_thread(self._files.put, contents)
+        await in_thread(self._files.put, contents)
         request_reload(self._instance.data_dir)
 
     async def _hba_file(self) -> str:

@@ -19,6 +19,7 @@ from agent.configuration.sections.instances import Login
 from agent.engines.instances import login_of
 from agent.toolkit.connections import abort
 from agent.toolkit.resolver import addresses_of
+from agent.toolkit.threads import in_thread
 from checks.base import RunLog
 from checks.network import POSTGRES_SSL_REQUEST, Failure, ProbeFailed, Progress, Reason, timeout_failure
 from checks.postgres.client import Target, connect, parse_target, query_value
@@ -102,7 +103,7 @@ def standby_logins(instance: PostgresInstance, upstreams: Mapping[str, Upstream]
 
 async def login_failure(login: LoginTarget) -> Failure | None:
     """Log in with the current password and run a query, and return why that failed, or None."""
-    password = await asyncio.to_thread(lambda: login.credentials.password)
+    password = await in_thread(lambda: login.credentials.password)
     is_replication = login.purpose == "replication"
     target = replace(login.target, password=None if password is None else SecretStr(password), forces_utf8=is_replication)
     progress = Progress(RunLog())

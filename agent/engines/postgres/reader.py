@@ -37,6 +37,7 @@ from agent.toolkit.clock import Clock, SystemClock
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.system.process_watch import process_start_time
 from agent.toolkit.text import size_text
+from agent.toolkit.threads import in_thread
 from agent.toolkit.waiting import cancel_and_wait, discard_error, wait_for_future
 from agent.watchdog.evidence import require_no_hidden_postgres
 from agent.watchdog.process import is_killed_but_blocked, is_service_blocked, service_pids
@@ -152,7 +153,7 @@ class PostgresReader:
         try:
             view = await self._read(timeout_s)
             if view.state is ServiceState.HUNG:
-                view = replace(view, is_busy=await asyncio.to_thread(self._is_busy))
+                view = replace(view, is_busy=await in_thread(self._is_busy))
             elif view.state is not ServiceState.PRIMARY and (restore := await self._restore.describe(self.main_pid)):
                 view = replace(view, pending_restore=restore)
         except NoProcessAccess as error:
@@ -242,8 +243,8 @@ class PostgresReader:
         """Return the status when there is no postmaster. Its child processes may still be running."""
         if not (self._data_dir / "PG_VERSION").exists():
             return ServiceView(ServiceState.DOWN, sentence="the data directory is not initialised", initialised=False)
-        oldest_s = await asyncio.to_thread(self._oldest_process_age_s)
-        if oldest_s is not None and await asyncio.to_thread(is_service_blocked, str(self._data_dir), self._instance.owner_uid):
+        oldest_s = await in_thread(self._oldest_process_age_s)
+        if oldest_s is not None and await in_thread(is_service_blocked, str(self._data_dir), self._instance.owner_uid):
             return self._blocked_view(KILLED_BUT_BLOCKED)
         if oldest_s is not None:
             # A server that has only just started has no lock file yet. Do not mistake it for the remains of a crash.
@@ -283,7 +284,7 @@ class PostgresReader:
         return task.result() if task.done() else None
 
     async def _offline_status(self) -> OfflineStatus:
-        version = await asyncio.to_thread(self._control_version)
+        version = await in_thread(self._control_version)
         if self._offline is None or self._offline.position is None or version != self._offline_version:
             self._offline = await self._read_files()
             self._offline_version = version
@@ -463,15 +464,15 @@ class PostgresReader:
         if not facts.initialised:
             return OfflineStatus(None, (), None, initialised=False)
         # pg_control lags behind a promotion.
-        timeline = await asyncio.to_thread(reachable_timeline, self._data_dir, facts.timeline, facts.at_least_lsn)
-        history = await asyncio.to_thread(self._history, timeline)
+        timeline = await in_thread(reachable_timeline, self._data_dir, facts.timeline, facts.at_least_lsn)
+        history = await in_thread(self._history, timeline)
         position = Position(timeline, facts.at_least_lsn)
         is_final = facts.state is ControlState.SHUT_DOWN
         return OfflineStatus(position, history, facts.system_identifier, exit_cause=await self._exit_cause(), is_position_final=is_final)
 
     async def _exit_cause(self) -> str:
         with contextlib.suppress(TimeoutError):
-            return await asyncio.wait_for(asyncio.to_thread(exit_cause, self._instance), LOG_TIMEOUT_S)
+            return await asyncio.wait_for(in_thread(exit_cause, self._instance), LOG_TIMEOUT_S)
         return ""
 
     async def close(self) -> None:

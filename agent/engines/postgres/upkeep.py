@@ -20,6 +20,7 @@ from agent.decision.view import ServiceState, ServiceView
 from agent.toolkit.background_poller import BackgroundPoller
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.threads import in_thread
 
 RELOAD_TIMEOUT_S = 1.0
 FOLLOW_GRACE_S = 2.0
@@ -121,7 +122,7 @@ class Upkeep:
             await self._session.disconnect()
 
     async def _free_wal_bytes(self) -> int:
-        return (await asyncio.to_thread(shutil.disk_usage, self._instance.data_dir / "pg_wal")).free
+        return (await in_thread(shutil.disk_usage, self._instance.data_dir / "pg_wal")).free
 
     async def close(self) -> None:
         await self._poller.close()

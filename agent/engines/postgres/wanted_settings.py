@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
@@ -20,6 +19,7 @@ from agent.engines.instances import login_of
 from agent.engines.postgres.probe import LoginTarget, login_target, standby_logins
 from agent.engines.postgres.settings import instance_and_upstreams
 from agent.toolkit.hosts import as_network
+from agent.toolkit.threads import in_thread
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,7 +95,7 @@ def _own_rules(configuration: Configuration, group: str, node: str, instance: Po
 
 async def validate_parameters(instance: PostgresInstance, wanted: WantedSettings) -> None:
     """Raise SettingsRefused if the server's own binary rejects a parameter. A member without data cannot tell."""
-    if not wanted.parameters or not await asyncio.to_thread(is_initialised, instance.data_dir):
+    if not wanted.parameters or not await in_thread(is_initialised, instance.data_dir):
         return
     joint_reason = await rejection_of(instance, wanted.parameters)
     if not joint_reason:

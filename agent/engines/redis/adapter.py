@@ -48,6 +48,7 @@ from agent.toolkit.background_poller import BackgroundPoller
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.reloading_files import FileSignature, signature_of
 from agent.toolkit.system.redis_programs import find_server_program
+from agent.toolkit.threads import in_thread
 from agent.watchdog.deadline import TargetKind
 from checks.network import ProbeFailed, Reason
 from checks.redis.commands import Server, execute_once
@@ -139,7 +140,7 @@ class RedisAdapter:
 
     async def _read_inventory(self) -> str:
         inventory = await read_inventory(self._instance.local, self._peer_key_file)
-        has_old_binary = await asyncio.to_thread(runs_old_binary, self.main_pid(), self._instance.program)
+        has_old_binary = await in_thread(runs_old_binary, self.main_pid(), self._instance.program)
         warning = "" if inventory is None else await self._resync.warning()
         if inventory is not None:
             edits = await read_edits(self._instance)
@@ -152,7 +153,7 @@ class RedisAdapter:
 
     async def _watch_files(self) -> str:
         """Read the inventory again after an edit, because `restart --pending` may follow at once."""
-        signature = await asyncio.to_thread(signature_of, self._config_files)
+        signature = await in_thread(signature_of, self._config_files)
         if signature != self._config_signature:
             self._config_signature = signature
             self._background_checks.poll_soon()
@@ -177,7 +178,7 @@ class RedisAdapter:
 
         The master may be this server or another member's.
         """
-        entries = {entry.replication_id: entry for entry in await asyncio.to_thread(files.read_history, self.data_dir)}
+        entries = {entry.replication_id: entry for entry in await in_thread(files.read_history, self.data_dir)}
         entry = entries.get(facts.replication_id) or await self._query_timeline(facts)
         if entry is None and self._sync_source is not None and facts.link is not None:
             entry = self._sync_source.entry_for(
@@ -257,7 +258,7 @@ class RedisAdapter:
         await self._replicate(Follow(self._instance, upstream_of(self._upstreams, leader)), guard)
 
     async def keep_files(self) -> Path | None:
-        return await asyncio.to_thread(keep_files, self._instance)
+        return await in_thread(keep_files, self._instance)
 
     async def rejoin(self, leader: str, mode: RejoinMode, guard: Guard) -> None:
         del mode  # every mode is a full synchronisation
@@ -268,7 +269,7 @@ class RedisAdapter:
                 await self._start(StartAnew(self._instance), guard)
             await self._copy(self._copying, guard)
             if has_restarted:  # its old files were set aside until the copy was complete
-                await asyncio.to_thread(shutil.rmtree, self.data_dir / files.UNLOADABLE_DIRECTORY, ignore_errors=True)
+                await in_thread(shutil.rmtree, self.data_dir / files.UNLOADABLE_DIRECTORY, ignore_errors=True)
         finally:
             self._copying = None
 
@@ -315,7 +316,7 @@ class RedisAdapter:
         has_edits = self._inventory is not None and bool(self._inventory.pending_restart)
         await action.apply(guard)
         if not has_edits:
-            await asyncio.to_thread(record_rewrite, self._instance)
+            await in_thread(record_rewrite, self._instance)
             self._background_checks.poll_soon()
 
     async def promote(

@@ -16,6 +16,7 @@ from actions.redis.aof_position import AofPosition
 from agent.decision.lease import Position
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.threads import in_thread
 from checks.redis.facts import RedisFacts, Role
 
 RECORD_INTERVAL_S = 1.0
@@ -101,7 +102,7 @@ class AofTracker:
         key = (process, facts.replication_id)
         if self._loaded is None or self._loaded[0] != key:
             await self._wait_until_written()
-            self._loaded = key, await asyncio.to_thread(self._read_record)
+            self._loaded = key, await in_thread(self._read_record)
         record = self._loaded[1]
         return None if record is None else Position(record.timeline, record.offset)
 
@@ -110,4 +111,4 @@ async def _write(write_record: Callable[[], None], previous: asyncio.Task[None] 
     if previous is not None:
         await asyncio.wait([previous])
     with contextlib.suppress(OSError, ActionError):
-        await asyncio.to_thread(write_record)
+        await in_thread(write_record)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Sequence
 from functools import partial
 
@@ -17,6 +16,7 @@ from agent.configuration.sections.backups import Restic as ResticSection
 from agent.engines.backup_tool import BackupTool, Requirement, incomplete_warning
 from agent.engines.redis.adapter import redis_instance
 from agent.reporting.backup_status import BackupEntry, RepositoryStatus, TimeRange
+from agent.toolkit.threads import in_thread
 
 NOT_PRUNED = "expired snapshots have not been deleted; `quorate job show` of the last backup gives the cause"
 FOREIGN = "another group with the same name took it"
@@ -62,7 +62,7 @@ class RedisBackups(BackupTool):
         checks: list[Callable[[], object]] = [restic.program, restic.variables]
         for check in checks + [partial(find_tool, restic.instance, name) for name in ("cli", "check-rdb")]:
             try:
-                await asyncio.to_thread(check)
+                await in_thread(check)
             except ActionError as error:
                 unmet.append(Requirement(str(error)))
         return tuple(unmet)

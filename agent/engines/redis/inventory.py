@@ -64,7 +64,7 @@ async def read_access(session: RedisSession, key: bytes | None) -> RedisAccess:
     except RedisRefused as error:
         return RedisAccess(modules=modules, problem=clean(str(error)))
     lines = sorted(map(str, reply)) if isinstance(reply, list) else []
-    return await in_thread(lambda: _access(lines, modules, key))  # there may be thousands of users
+    return await in_thread(_access, lines, modules, key)  # there may be thousands of users
 
 
 async def read_modules(session: RedisSession) -> list[tuple[str, str]]:

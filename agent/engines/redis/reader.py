@@ -30,6 +30,7 @@ from agent.engines.redis.eligibility import AclProbe, FullSyncTracker, write_ref
 from agent.toolkit.clients.redis_client import load_redis
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.resolver import UnresolvedName, is_address
+from agent.toolkit.threads import in_thread
 from agent.watchdog.process import is_killed_but_blocked, is_service_blocked, service_pids
 from agent.watchdog.process_access import NoProcessAccess, require_access
 from checks.network import INCONCLUSIVE, LAST_KNOWN, ProbeFailed, Reason
@@ -94,7 +95,7 @@ class RedisReader:
         except NoProcessAccess as error:
             view = ServiceView(ServiceState.UNKNOWN, sentence=str(error), unhealthy_reason=str(error))
         if self._is_append_only is None or (view.state is ServiceState.DOWN and not view.is_waiting_for_disk):
-            self._is_append_only = await asyncio.to_thread(self._is_configured_append_only)
+            self._is_append_only = await in_thread(self._is_configured_append_only)
         return replace(view, is_append_only=self._is_append_only)
 
     def _is_configured_append_only(self) -> bool:
@@ -104,7 +105,7 @@ class RedisReader:
             return bool(self._is_append_only)
 
     async def _read(self, timeout_s: float) -> ServiceView:
-        process = await asyncio.to_thread(self._find_server)
+        process = await in_thread(self._find_server)
         if process is None or is_killed_but_blocked(process.pid):
             return await self._read_stopped()
         self.final_position = None
@@ -152,8 +153,8 @@ class RedisReader:
 
     async def _read_stopped(self) -> ServiceView:
         """Return the status when there is no server process. Its forked children may still be running."""
-        oldest_s = await asyncio.to_thread(self._oldest_process_age_s)
-        if oldest_s is not None and await asyncio.to_thread(is_service_blocked, str(self._instance.data_dir), self._instance.owner_uid):
+        oldest_s = await in_thread(self._oldest_process_age_s)
+        if oldest_s is not None and await in_thread(is_service_blocked, str(self._instance.data_dir), self._instance.owner_uid):
             blocked = "Redis was killed, and is waiting for the disk before it can exit"
             return ServiceView(ServiceState.DOWN, sentence=blocked, error=blocked, sealed=True, is_waiting_for_disk=True)
         self._aof.record_exit()

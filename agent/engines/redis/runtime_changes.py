@@ -26,6 +26,7 @@ from agent.engines.contract import RuntimeChanges
 from agent.engines.redis import file_edits
 from agent.engines.redis.inventory import COMPARED, IGNORED_RULES, read_modules
 from agent.toolkit.text import clean
+from agent.toolkit.threads import in_thread
 
 START_FILE = "quorate.start"
 TIMEOUT_S = 10.0
@@ -60,12 +61,12 @@ async def record_start(instance: RedisInstance) -> None:
         async with _session(instance, RECORD_TIMEOUT_S) as session:
             digests = {item: conceal(value) for item, value in (await _read(instance, session)).items()}
             record = json.dumps({"process": find_server(instance.data_dir), "digests": digests, "files": await _file_digests(instance)})
-            await asyncio.to_thread(files.replace, instance.data_dir / START_FILE, record, durable=False)
+            await in_thread(files.replace, instance.data_dir / START_FILE, record, durable=False)
 
 
 async def _file_digests(instance: RedisInstance) -> file_edits.Digests:
     with contextlib.suppress(ActionError):
-        return await asyncio.to_thread(lambda: file_edits.digests_of(file_edits.read_lines(instance)))
+        return await in_thread(lambda: file_edits.digests_of(file_edits.read_lines(instance)))
     return {}
 
 
@@ -82,9 +83,9 @@ def record_rewrite(instance: RedisInstance) -> None:
 async def read_edits(instance: RedisInstance) -> Edits:
     """Compare the server's files with those at its start."""
     try:
-        lines = await asyncio.to_thread(lambda: list(file_edits.read_lines(instance)))
+        lines = await in_thread(lambda: list(file_edits.read_lines(instance)))
         paths = tuple(map(Path, dict.fromkeys(line.file for line in lines)))
-        if not (at_start := await asyncio.to_thread(_record_of_start, instance, "files")):
+        if not (at_start := await in_thread(_record_of_start, instance, "files")):
             return Edits(paths, problem="quorate has no record of the files with which its Redis started. Use --all once", is_unknown=True)
         changed = sorted(entry for entry in file_edits.changed_items(at_start, lines) if entry[1] not in _own_settings(instance))
         if not changed:
@@ -108,7 +109,7 @@ async def read_changes(instance: RedisInstance) -> RuntimeChanges:
     """Return the items that differ from those at the server's start, or all of them if the start was not recorded. Raises ActionError."""
     async with _session(instance, TIMEOUT_S) as session:
         values = await _read(instance, session)
-        digests = await asyncio.to_thread(_record_of_start, instance, "digests")
+        digests = await in_thread(_record_of_start, instance, "digests")
     changed = {item: value for item, value in values.items() if digests.get(item) != conceal(value)}
     return changed | dict.fromkeys(digests.keys() - values.keys())
 

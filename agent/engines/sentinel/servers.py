@@ -42,7 +42,7 @@ class RedisServers:
     async def session(self, address: str) -> AsyncIterator[RedisSession]:
         """Open a new connection, because a failover closes the existing ones. Raises ActionError, also after TIMEOUT_S."""
         try:
-            async with asyncio.timeout(TIMEOUT_S), connected(await in_thread(lambda: self._target(address))) as session:
+            async with asyncio.timeout(TIMEOUT_S), connected(await in_thread(self._target, address)) as session:
                 yield session
         except TimeoutError:
             raise ActionError(f"Redis at {address} did not respond within {TIMEOUT_S:g} s") from None

@@ -44,6 +44,7 @@ from agent.toolkit.clock import Clock, SystemClock
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.system.machine import boot_id
 from agent.toolkit.system.program import Credentials
+from agent.toolkit.threads import in_thread
 from agent.watchdog.deadline import Target, TargetKind
 from agent.watchdog.process import is_hidden, start_ticks
 from agent.watchdog.process_access import NoProcessAccess, inspect, require_access
@@ -207,12 +208,12 @@ class ServiceAdapter:
         if self._container is not None:
             await self._container.refresh()
         else:
-            self._start_error = await asyncio.to_thread(start_error_of, self._section, self._target)
+            self._start_error = await in_thread(start_error_of, self._section, self._target)
         if fault := self._start_error or (self._container.start_error if self._container is not None else ""):
             raise ActionError(fault)
         if not self._has_checked_autostart:  # only a warning: refusing to lead would not keep systemd from starting the unit
             self._has_checked_autostart = True
-            if reason := await asyncio.to_thread(autostart_problem, self._section):
+            if reason := await in_thread(autostart_problem, self._section):
                 log.warning("unit.starts_without_lease", reason=reason)
         if self._is_everywhere and not self._is_running():
             await guard.step("start")
@@ -315,7 +316,7 @@ class ServiceAdapter:
         elif section.program is not None:
             assert section.directory is not None
             log_file = log_of(section.directory)
-            self._children.append(await asyncio.to_thread(start_program, section.program, section.directory, log_file, credentials))
+            self._children.append(await in_thread(start_program, section.program, section.directory, log_file, credentials))
         else:
             raise ActionError("the service is not running, and no way to start it is configured")
         if not await self._wait_until_running():
@@ -332,7 +333,7 @@ class ServiceAdapter:
         if self._is_everywhere:
             await run_service_command(command, self._section.start_timeout, {})
             return
-        if not await asyncio.to_thread(is_systemd_responding, unit):
+        if not await in_thread(is_systemd_responding, unit):
             raise ActionError("systemd is not responding")  # no start was requested, so none can be pending
         try:
             self._marker.write_text(boot_id(), encoding="ascii")
@@ -350,7 +351,7 @@ class ServiceAdapter:
         try:
             await run_service_command(("systemctl", "stop", unit), self._section.stop_timeout, {})
         except ActionError:
-            if not self._has_pending_start or await asyncio.to_thread(
+            if not self._has_pending_start or await in_thread(
                 has_pending_start, unit
             ):  # a user who may not stop it could not start it either
                 raise
@@ -392,7 +393,7 @@ class ServiceAdapter:
         elif section.stop is not None:
             await run_service_command(section.stop, section.stop_timeout, self._credentials())
         else:  # an earlier agent process may have started it
-            await asyncio.to_thread(terminate, self._pids() or tuple(child.pid for child in self._children))
+            await in_thread(terminate, self._pids() or tuple(child.pid for child in self._children))
 
     async def _kill(self, timeout_s: float) -> None:
         """Kill the service's processes until none is left. Raises ActionError if any remain after `timeout_s`."""

@@ -25,6 +25,7 @@ from agent.toolkit.errors import WatchdogError
 from agent.toolkit.instant import Instant, observer_elapsed_s, remaining_s
 from agent.toolkit.system.capabilities import WATCHDOG_CAPABILITIES, inherited_by_children
 from agent.toolkit.system.machine import boot_id
+from agent.toolkit.threads import in_thread
 from agent.toolkit.waiting import cancel_and_wait, shielded
 from agent.watchdog import protocol
 from agent.watchdog.deadline import TargetKind
@@ -95,7 +96,7 @@ class WatchdogClient:
         deadline = self._clock.now().after(START_TIMEOUT_S)
         connection = self._try_connect()
         if connection is None and spawn:
-            await asyncio.to_thread(self._spawn_watchdog)
+            await in_thread(self._spawn_watchdog)
         while connection is None and (spawn or wait) and remaining_s(deadline, self._clock.now()) > 0:
             await asyncio.sleep(POLL_INTERVAL_S)
             connection = self._try_connect()

@@ -21,6 +21,7 @@ from agent.reporting.backup_status import BackupStatus
 from agent.reporting.job_status import JobsStatus
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.restarting import keep_running
+from agent.toolkit.threads import in_thread
 from agent.toolkit.waiting import cancel_and_wait
 from checks.base import Status
 
@@ -82,7 +83,7 @@ class BackupCheck:
             self._report_store.watch if host.groups.active_site(self._group) is None else self._watch_active_site
         ]
         if host.node in host.configuration.groups[self._group].members:
-            tool = await asyncio.to_thread(backup_tool_of, host.configuration, self._group, host.node)
+            tool = await in_thread(backup_tool_of, host.configuration, self._group, host.node)
             loops += [lambda: self._survey_while_primary(tool), lambda: self._inspect(tool), lambda: self._serve_requests(tool)]
         name = f"backup check of {self._group}"
         self._tasks = [asyncio.create_task(keep_running(loop, RESTART_DELAY_S, "jobs.internal_error"), name=name) for loop in loops]

@@ -22,6 +22,7 @@ from agent.jobs.record import Placement, Step
 from agent.jobs.restores.redis_staging import require_backups
 from agent.reporting.group_status import has_primary, is_streaming
 from agent.toolkit.text import pluralise, size_text
+from agent.toolkit.threads import in_thread
 from agent.toolkit.time_text import format_time
 
 STEP_TIMEOUT_S = 2 * TRANSFER_TIMEOUT_S + 60
@@ -86,9 +87,9 @@ async def take_snapshot(
     """Back up this member. Return the stored snapshots, and why the other repositories failed."""
     restic = restic_of(host.configuration, group, host.node)
     keep_s = restic_section(host.configuration, group).keep
-    await asyncio.to_thread(lambda: (restic.program(), restic.variables()))
+    await in_thread(lambda: (restic.program(), restic.variables()))
     file = await context.scratch_dir(restic.instance.data_dir) / FILE_NAME
-    await asyncio.to_thread(make_private_directory, restic.instance, file.parent)
+    await in_thread(make_private_directory, restic.instance, file.parent)
     await _wait_until_current(host, restic, context)
     context.progress(f"copying the data of {host.node}")
     tls = redis_of(host.configuration.groups[group], host.node).tls
@@ -112,7 +113,7 @@ async def take_snapshot(
         except ActionError as error:
             failures.append(f"repository {number}: {error}")
             context.event(failures[-1])
-    await asyncio.to_thread(file.unlink)
+    await in_thread(file.unlink)
     for number, snapshots in prunable.items():
         await _prune(restic, number, snapshots, context)
     return tuple(stored), "; ".join(failures)

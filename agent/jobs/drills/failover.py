@@ -185,7 +185,7 @@ class FailoverDrill(JobKind[Parameters, Results]):
         from actions.workload.postgres import create_table_for  # noqa: PLC0415 - only for this engine
         from agent.engines.postgres.settings import instance_and_upstreams  # noqa: PLC0415 - only for this engine
 
-        instance, _ = await in_thread(partial(instance_and_upstreams, self.host.configuration, self.subject, self.host.node))
+        instance, _ = await in_thread(instance_and_upstreams, self.host.configuration, self.subject, self.host.node)
         await context.ensure_owner()
         try:
             await create_table_for(postgres_of(self._section, self.host.node).monitor.user, PostgresSession(instance))
@@ -194,7 +194,7 @@ class FailoverDrill(JobKind[Parameters, Results]):
 
     async def warm_up(self, context: Context) -> None:
         try:
-            servers = await in_thread(partial(servers_for, self.host.configuration, self.subject))
+            servers = await in_thread(servers_for, self.host.configuration, self.subject)
             writer = Writer(servers, WRITE_INTERVAL_S, self.host.clock)
             await writer.reset()
         except (ActionError, ConfigurationError) as error:
@@ -366,7 +366,7 @@ class KillDrill(FailoverDrill):
         target = self._target()
         if target is None or not can_kill(target):
             raise JobRefused(f"the agent on {self.host.node} cannot find the processes of the service, or may not kill them")
-        pids = await in_thread(partial(kill_target, target))
+        pids = await in_thread(kill_target, target)
         if not pids:
             raise JobRefused(f"no process of the service was found on {self.host.node}")
         context.event(f"sent SIGKILL to the service on {self.host.node} (main process {pids[0]})")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import shlex
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
@@ -34,6 +33,7 @@ from agent.jobs.restores.installation import (
 )
 from agent.jobs.restores.postgres_source import SourceParameters, archive_newest_wal, locate_source, plan_source, search_of, stage_copy
 from agent.jobs.restores.postgres_staging import history_of, job_stage, local_stanza, query, require_backups
+from agent.toolkit.threads import in_thread
 
 IS_INVALID = "SELECT EXISTS (SELECT FROM pg_database WHERE datname = %s AND datconnlimit = -2)"
 
@@ -122,9 +122,7 @@ class PostgresRestore(GroupRestore[Parameters, Results]):
         assert source is not None
         try:
             is_staging_here = node == context.results.node
-            await asyncio.to_thread(
-                install.require_disk_space, self._stanza.instance, source.backup.size_bytes, is_staging_here=is_staging_here
-            )
+            await in_thread(install.require_disk_space, self._stanza.instance, source.backup.size_bytes, is_staging_here=is_staging_here)
         except ActionError as error:
             raise JobRefused(f"nothing was changed: on {node}, {error}") from error
 
@@ -138,7 +136,7 @@ class PostgresRestore(GroupRestore[Parameters, Results]):
             await self._require_databases(context, staged.unreadable)
         try:
             with refuse_on_error():
-                if await asyncio.to_thread(external_directories.has_tablespaces, stage.instance.data_dir):
+                if await in_thread(external_directories.has_tablespaces, stage.instance.data_dir):
                     raise ActionError(install.TABLESPACES_MESSAGE)
                 await self._set_logins(context, stage)
         except JobRefused as refusal:
@@ -198,11 +196,11 @@ class PostgresRestore(GroupRestore[Parameters, Results]):
         else:
             await self._require_space(context)
         await context.ensure_owner()
-        await asyncio.to_thread(replaced_data.protect, self._stanza.instance.data_dir, context.job.identity)
+        await in_thread(replaced_data.protect, self._stanza.instance.data_dir, context.job.identity)
 
     async def release(self, context: Context) -> None:
         del context
-        await asyncio.to_thread(replaced_data.release, self._stanza.instance.data_dir)
+        await in_thread(replaced_data.release, self._stanza.instance.data_dir)
 
     async def finish_staged(self, context: Context) -> None:
         await self.wait_for_group_state(context)
@@ -212,13 +210,13 @@ class PostgresRestore(GroupRestore[Parameters, Results]):
 
     async def replace_data(self, context: Context, on_stop: Callable[[], None]) -> None:
         instance = self._stanza.instance
-        await asyncio.to_thread(install.prepare, instance, (await self._stage(context)).instance.data_dir)
-        if await asyncio.to_thread(install.has_pending_copy, instance):
+        await in_thread(install.prepare, instance, (await self._stage(context)).instance.data_dir)
+        if await in_thread(install.has_pending_copy, instance):
             await flush(PostgresSession(instance), CHECKPOINT_TIMEOUT_S)
             await context.ensure_owner()
             on_stop()
             await Stop(instance, PostgresSession(instance)).apply(Guard())
-        await asyncio.to_thread(install.swap, instance)
+        await in_thread(install.swap, instance)
 
     async def keep_data(self, context: Context) -> str:
         return str(replaced_data.kept_directory(self._stanza.instance.data_dir, context.job.identity))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import re
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -26,6 +25,7 @@ from agent.jobs.restores.scratch import file_system_bytes
 from agent.reporting.job_status import JobOutcome
 from agent.toolkit.instant import observer_elapsed_s
 from agent.toolkit.text import clean, pluralise, size_text
+from agent.toolkit.threads import in_thread
 
 ARCHIVE_WAIT_S = 300.0
 STALL_S = 3600.0
@@ -194,7 +194,7 @@ class PostgresRestoreDrill(JobKind[Parameters, Results]):
         await stage.discard()  # left by an earlier attempt
         try:
             needed_bytes = staged_bytes(source.backup.size_bytes) + total_bytes // 10
-            await asyncio.to_thread(require_space, parent, needed_bytes, "the restored copy and a tenth of the disk")
+            await in_thread(require_space, parent, needed_bytes, "the restored copy and a tenth of the disk")
         except OutOfSpace as error:
             raise JobRefused(f"on {self.host.node}, {error}") from error
         return stage

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import hashlib
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -23,6 +22,7 @@ from agent.jobs.restores.postgres_staging import job_stage, local_stanza, query,
 from agent.jobs.restores.scratch import file_system_bytes
 from agent.reporting.group_status import has_primary
 from agent.toolkit.text import clean, size_text
+from agent.toolkit.threads import in_thread
 from agent.toolkit.time_text import format_time
 
 FILE_NAME = "restored.dump"
@@ -111,8 +111,8 @@ class PostgresDump(JobKind[DumpParameters, Results]):
             selection = await self._stage(context, stage)
             await dump(stage, selection, file, reserve_bytes, context.progress)
         await stage.close()
-        await asyncio.to_thread(delete, stage.instance.data_dir)
-        size_bytes, sha256 = await asyncio.to_thread(_size_and_sha256, file)
+        await in_thread(delete, stage.instance.data_dir)
+        size_bytes, sha256 = await in_thread(_size_and_sha256, file)
         results = replace(context.results, size_bytes=size_bytes, sha256=sha256)
         context.record(results)
         empty = clean(", ".join(".".join(table) for table in selection.unlogged), 200)
@@ -132,7 +132,7 @@ class PostgresDump(JobKind[DumpParameters, Results]):
 
     async def deliver(self, context: Context) -> None:
         file = await context.scratch_dir(self._staging_parent) / FILE_NAME
-        if not await asyncio.to_thread(file.is_file):
+        if not await in_thread(file.is_file):
             raise JobFailed(f"the dump {file} has disappeared from {self.host.node}. Run the command again")
         context.offer_download(file)
         await context.wait_for_confirmation(f"Delete the dump? If no command is downloading it, first copy {file} from {self.host.node}.")

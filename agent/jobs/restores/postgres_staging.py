@@ -23,6 +23,7 @@ from actions.postgres.stage import Stage, Supervision
 from agent.engines.postgres.backups import stanza_of
 from agent.jobs.contract import JobContext, JobRefused
 from agent.jobs.host import Host
+from agent.toolkit.threads import in_thread
 from agent.toolkit.waiting import cancel_and_wait
 
 QUERY_TIMEOUT_S = 30.0
@@ -54,8 +55,8 @@ async def query(instance: PostgresInstance, statement: LiteralString, parameters
 
 
 async def history_of(instance: PostgresInstance) -> History:
-    timeline = await asyncio.to_thread(files.newest_timeline, instance.data_dir)
-    return History(timeline, await asyncio.to_thread(files.read_history, instance.data_dir, timeline))
+    timeline = await in_thread(files.newest_timeline, instance.data_dir)
+    return History(timeline, await in_thread(files.read_history, instance.data_dir, timeline))
 
 
 async def wait_until_archived(stanza: Stanza, segment: str, timeout_s: float) -> bool:
@@ -67,7 +68,7 @@ async def wait_until_archived(stanza: Stanza, segment: str, timeout_s: float) ->
         return (wal / "archive_status" / f"{segment}.done").exists() or not (wal / segment).exists()
 
     async def wait_for_archiver() -> None:
-        while not await asyncio.to_thread(is_archived):  # noqa: ASYNC110 (another process changes it)
+        while not await in_thread(is_archived):  # noqa: ASYNC110 (another process changes it)
             await asyncio.sleep(POLL_S)
 
     numbers = await stanza.repository_numbers()
@@ -91,7 +92,7 @@ async def _wait_for_repository(stanza: Stanza, number: int, segment: str) -> Non
     ready = stanza.instance.data_dir / "pg_wal" / "archive_status" / f"{segment}.ready"
     while True:
         await asyncio.sleep(LIST_INTERVAL_S)
-        if await asyncio.to_thread(ready.exists):
+        if await in_thread(ready.exists):
             repository = await stanza.info(number)
             with contextlib.suppress(ActionError):
                 if not repository.problem and segment in await stanza.archived(repository):

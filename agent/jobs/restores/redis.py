@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import shlex
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
@@ -31,6 +30,7 @@ from agent.jobs.restores.redis_source import fetch_intact, find_source, record_r
 from agent.jobs.restores.redis_staging import job_stage, require_backups
 from agent.reporting.backup_status import RepositoryStatus
 from agent.toolkit.text import pluralise
+from agent.toolkit.threads import in_thread
 from agent.toolkit.time_text import format_time, parse_time
 
 
@@ -109,7 +109,7 @@ class RedisRestore(GroupRestore[RestoreParameters, Results]):
         stage = await self._stage(context)
         with refuse_on_error():
             await stage.load(_snapshot(context), context.progress)
-            command = shlex.join((await asyncio.to_thread(find_tool, self._instance, "cli"), "-s", str(stage.socket)))
+            command = shlex.join((await in_thread(find_tool, self._instance, "cli"), "-s", str(stage.socket)))
         return f"to read the restored copy, run on {self.host.node} as the server's user: {command}"
 
     async def protect(self, context: Context) -> None:
@@ -117,7 +117,7 @@ class RedisRestore(GroupRestore[RestoreParameters, Results]):
         instance = self._instance
         with refuse_on_error(f"on {instance.node}, "):
             needed_bytes = int((await local_info(instance))["used_memory"]) + 2 * _snapshot(context).size_bytes + RESERVE_BYTES
-            await asyncio.to_thread(require_space, instance.data_dir, needed_bytes, "the replaced and the restored data")
+            await in_thread(require_space, instance.data_dir, needed_bytes, "the replaced and the restored data")
             await context.ensure_owner()
             await replaced_data.keep(instance, replaced_data.kept_directory(instance, context.job.identity))
         if self.host.node == context.results.node:
@@ -141,7 +141,7 @@ class RedisRestore(GroupRestore[RestoreParameters, Results]):
         await record_restore(restic, entry_for, context.event)
 
     async def release(self, context: Context) -> None:
-        await asyncio.to_thread(delete, replaced_data.kept_directory(self._instance, context.job.identity))
+        await in_thread(delete, replaced_data.kept_directory(self._instance, context.job.identity))
 
     async def finish_staged(self, context: Context) -> None:
         await (await self._stage(context)).finish(_snapshot(context), context.progress)

@@ -14,13 +14,14 @@ from actions.redis.restore_choice import Search, Source, choose
 from actions.redis.snapshots import Entry, Snapshot
 from agent.configuration.model import Configuration
 from agent.jobs.backups.redis_sharing import sharing_problem
+from agent.toolkit.threads import in_thread
 
 EventCallback = Callable[[str], None]
 
 
 async def read_catalogs(restic: Restic, only_repo: int | None = None) -> tuple[dict[int, Catalog], list[str]]:
     """Return the catalogs of the readable repositories, and why the others cannot be read. Raise ActionError if restic cannot run."""
-    await asyncio.to_thread(lambda: (restic.program(), restic.variables()))
+    await in_thread(lambda: (restic.program(), restic.variables()))
 
     async def read(number: int) -> Catalog | str:
         try:

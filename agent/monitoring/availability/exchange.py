@@ -18,6 +18,7 @@ from agent.decision.transaction import Operation, Verb
 from agent.monitoring.availability.calculation import NodePart, shortened
 from agent.monitoring.packing import pack, unpack
 from agent.toolkit.errors import CoordinationError
+from agent.toolkit.threads import in_thread
 from agent.toolkit.waiting import cancel_and_wait
 
 KEY_PREFIX = "_uptime/"
@@ -56,7 +57,7 @@ class UptimeExchange:
             values = await self._collect(query, able) if able else {}
         except CoordinationError as error:
             problem = f"its part cannot be read: {error}"
-        parts = await asyncio.to_thread(lambda: {node: unpack(NodePart, value) for node, value in values.items()})
+        parts = await in_thread(lambda: {node: unpack(NodePart, value) for node, value in values.items()})
         problems = {node: problem if node in able else _why_unable(current.get(node)) for node in nodes}
         return {
             node: part if (part := parts.get(node)) and part.identity == query.identity else NodePart("", problem=problems[node])
@@ -106,7 +107,7 @@ class UptimeExchange:
         while (asked := self._next_query()) is not None:
             node, query = asked
             try:
-                value = await asyncio.to_thread(pack, await self.local_part(query), shortened)
+                value = await in_thread(pack, await self.local_part(query), shortened)
                 with contextlib.suppress(CoordinationError):  # the asking node reports that the part is missing
                     await self._coordinator.transact((Operation(Verb.SET, f"{KEY_PREFIX}{node}/{self._node}", value=value),), TIMEOUT_S)
             finally:

@@ -30,7 +30,7 @@ from agent.toolkit.repeated_warning import RepeatedWarning
 from agent.toolkit.restarting import start_loop
 from agent.toolkit.security.masking import mask
 from agent.toolkit.text import without_controls
-from agent.toolkit.threads import JobTimeout, Worker
+from agent.toolkit.threads import JobTimeout, Worker, in_thread
 from agent.toolkit.waiting import cancel_and_wait
 from checks.base import Status
 from checks.findings import Cause
@@ -204,7 +204,7 @@ class AvailabilityHistory:
             return await self._thread.run(lambda _: calculate(store.read(subjects, query.start_ms, query.elapsed_end_ms)), READ_TIMEOUT_S)
         except (StorageError, JobTimeout) as error:
             problem = f"its history cannot be read, and counts as not observed: {HUNG if isinstance(error, JobTimeout) else error}"
-            return replace(await asyncio.to_thread(calculate, ((subject, Timeline.of()) for subject in subjects)), problem=problem)
+            return replace(await in_thread(calculate, ((subject, Timeline.of()) for subject in subjects)), problem=problem)
 
     async def days(self, *names: str) -> Mapping[str, Day]:
         """Return the last 24 hours of the named checks, or of all, without latencies."""

@@ -221,4 +221,4 @@ async def _terminate(supervisor: subprocess.Popen[bytes], reported: asyncio.Task
         reported.cancel()
         with contextlib.suppress(OSError):
             os.killpg(supervisor.pid, signal.SIGKILL)
-    await asyncio.wait({in_thread(supervisor.wait, "reap worker")}, timeout=STOP_TIMEOUT_S)
+    await asyncio.wait({in_thread(supervisor.wait)}, timeout=STOP_TIMEOUT_S)

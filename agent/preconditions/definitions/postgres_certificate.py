@@ -41,7 +41,7 @@ async def postgres_certificate(context: Context) -> AsyncIterator[Observation]:
     host = context.configuration.nodes[context.node].address
     port = postgres_of(context.group, context.node).external_port or instance.port
     try:
-        served = await in_thread(lambda: served_certificate(host, port, Tls(), POSTGRES_SSL_REQUEST, b"S"), "Postgres certificate")
+        served = await in_thread(lambda: served_certificate(host, port, Tls(), POSTGRES_SSL_REQUEST, b"S"))
     except HANDSHAKE_ERRORS as error:
         yield no_handshake(context, "", "its Postgres", error)
         return
@@ -58,7 +58,7 @@ async def postgres_certificate(context: Context) -> AsyncIterator[Observation]:
     finally:
         await session.disconnect()
     if certificate := files.get("ssl_cert_file"):
-        yield await in_thread(lambda: file_in_use(context, "Postgres", served, certificate), "Postgres certificate")
+        yield await in_thread(file_in_use, context, "Postgres", served, certificate)
     if ca := files.get("ssl_ca_file"):
-        for observation in await in_thread(lambda: [*file_expiry(context, ca, is_ca=True)], "Postgres CA"):
+        for observation in await in_thread(lambda: [*file_expiry(context, ca, is_ca=True)]):
             yield observation

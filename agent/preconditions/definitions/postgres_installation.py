@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 from collections.abc import AsyncIterator
 from functools import partial
@@ -14,6 +13,7 @@ from agent.decision.severity import Severity
 from agent.engines.postgres.root_commands import with_owner
 from agent.preconditions.definition import Context, Observation, Scope, failed, precondition
 from agent.preconditions.local_postgres import local_postgres
+from agent.toolkit.threads import in_thread
 
 _error = partial(precondition, Scope.MEMBER, Severity.INFO, only_in_check=True, in_check=Severity.CRITICAL)
 
@@ -23,7 +23,7 @@ async def postgres_paths(context: Context) -> AsyncIterator[Observation]:
     """`data_dir`, `bin_dir` and `config_file` belong to the same cluster and major version."""
     instance = with_owner(local_postgres(context))
     main_file = ParameterFiles(instance).main_file
-    if await asyncio.to_thread(lambda: is_cluster(instance.data_dir) and not os.access(main_file, os.F_OK)):
+    if await in_thread(lambda: is_cluster(instance.data_dir) and not os.access(main_file, os.F_OK)):
         yield failed("config_file", f"{main_file} does not exist on {context.node}", remedy="Correct `config_file`")
     elif problem := await other_cluster_problem(instance):
         yield failed("config_file", problem, remedy="Correct `config_file` or `data_dir`")

@@ -40,7 +40,7 @@ async def redis_certificate(context: Context) -> AsyncIterator[Observation]:
     assert section is not None
     tls = section.client_tls
     try:
-        served = await in_thread(lambda: served_certificate(LOOPBACK, instance.local.port, tls), "Redis certificate")
+        served = await in_thread(served_certificate, LOOPBACK, instance.local.port, tls)
     except HANDSHAKE_ERRORS as error:
         yield no_handshake(context, "", "its Redis", error)
         return
@@ -54,7 +54,7 @@ async def redis_certificate(context: Context) -> AsyncIterator[Observation]:
         yield unknown("", f"cannot read the TLS settings of Redis on {context.node} ({error})")
         return
     if certificate := files.get("tls-cert-file"):
-        yield await in_thread(lambda: file_in_use(context, "Redis", served, certificate), "Redis certificate")
+        yield await in_thread(file_in_use, context, "Redis", served, certificate)
     if ca := files.get("tls-ca-cert-file"):
-        for observation in await in_thread(lambda: [*file_expiry(context, ca, is_ca=True)], "Redis CA"):
+        for observation in await in_thread(lambda: [*file_expiry(context, ca, is_ca=True)]):
             yield observation

@@ -22,6 +22,7 @@ from agent.preconditions.definition import Context, Observation, Scope, precondi
 from agent.preconditions.local_redis import local_redis
 from agent.preconditions.reachability import TIMEOUT_S, Attempt, observe_members
 from agent.toolkit.security.masking import remember
+from agent.toolkit.threads import in_thread
 from checks.network import Failure, ProbeFailed, Reason
 from checks.redis.commands import execute_once
 
@@ -69,7 +70,7 @@ async def _masterauth_failure(context: Context, address: Address) -> Failure | N
 
 async def _failure(address: Address, *command: str) -> Failure | None:
     try:
-        await execute_once(await asyncio.to_thread(server_of, address), TIMEOUT_S, *command)
+        await execute_once(await in_thread(server_of, address), TIMEOUT_S, *command)
     except ProbeFailed as error:
         return error.failure
     return None

@@ -31,7 +31,7 @@ async def redis_saved_passwords(context: Context) -> AsyncIterator[Observation]:
     try:
         async with connected(instance.local) as session:
             running = await running_passwords(session)
-        saved = await in_thread(lambda: saved_passwords(instance), "Redis passwords")
+        saved = await in_thread(saved_passwords, instance)
     except ActionError as error:
         yield unknown("", f"cannot compare the passwords of Redis on {context.node} with its files ({error})")
         return

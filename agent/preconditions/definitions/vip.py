@@ -62,7 +62,7 @@ async def vip_link(context: Context) -> AsyncIterator[Observation]:
     last: _WorkingLinks | None = context.memory.pop("working", None)
     if last is None or not last.still_hold(context):
         try:
-            links = await in_thread(lambda: _read_links(context), "precondition")
+            links = await in_thread(_read_links, context)
         except OSError as error:
             yield unknown("", f"{context.node} cannot read the state of its interfaces ({reason_of(error)})")
             return

@@ -282,7 +282,7 @@ class DockerClient:
             finally:
                 self._threads.release()
 
-        return await in_thread(run, "docker")
+        return await in_thread(run)
 
 
 def _call_sdk(task: str, call: Callable[[Client], T], url: SplitResult, relay: Relay, version: str) -> T:

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from agent.toolkit.threads import QUEUE_LIMIT, JobTimeout, Ticket, Withdrawn, Worker, in_thread
+from agent.toolkit.threads import MAX_ABANDONED_CALLS, OWNER, QUEUE_LIMIT, JobTimeout, Ticket, Withdrawn, Worker, in_thread
 from tests.polling import WAIT_LIMIT_S, eventually_async
 
 
@@ -161,3 +161,24 @@ async def test_hanging_in_thread_calls_block_no_others_and_can_be_cancelled() ->
         task.cancel()
     release.set()
     assert all(isinstance(result, asyncio.CancelledError) for result in await asyncio.gather(*hung, return_exceptions=True))
+
+
+async def test_retries_of_a_hung_call_use_a_bounded_number_of_threads_and_delay_no_other_owner():
+    release = threading.Event()
+    started = []
+
+    def read(name):
+        started.append(name)
+        return name == "other" or release.wait(WAIT_LIMIT_S)
+
+    for _ in range(5 * MAX_ABANDONED_CALLS):
+        in_thread(read, "abandoned").cancel()
+    retry = in_thread(read, "retry")
+    OWNER.set("other")
+    assert await in_thread(read, "other")
+    assert "retry" not in started
+
+    release.set()
+    assert await retry
+    await eventually_async(lambda: started.count("abandoned") >= MAX_ABANDONED_CALLS)
+    assert started.count("abandoned") == MAX_ABANDONED_CALLS

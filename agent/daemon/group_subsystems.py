@@ -18,7 +18,6 @@ from agent.configuration.model import Configuration
 from agent.configuration.restart_only import RestartNeeded
 from agent.configuration.routing import site_of_node
 from agent.coordination.proxy_pauses import ProxyPauses
-from agent.daemon.group_operations import GroupOperations
 from agent.daemon.group_status_service import GroupStatusService
 from agent.daemon.leaving import groups_to_leave, leave, release_from_watchdog
 from agent.daemon.reload_result import ReloadResult, write_result
@@ -30,6 +29,7 @@ from agent.engines.contract import SettingsRefused, SupportsHealthChecks, Suppor
 from agent.group.disk.state_directory import StateDirectory
 from agent.monitoring.availability.history import AvailabilityHistory
 from agent.monitoring.check_report import notify_service
+from agent.operations.groups import GroupOperations
 from agent.preconditions.definition import RunningAgent
 from agent.preconditions.group_runner import GroupPreconditionRunner
 from agent.reporting.group_reporter import report_endpoint_event

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from agent.daemon.group_operations import GroupOperations
 from agent.daemon.parts import Parts
 from agent.daemon.status_service import StatusService
 from agent.jobs.host import Host
 from agent.jobs.service import Jobs
+from agent.operations.groups import GroupOperations
 from agent.traffic.service import Traffic
 
 

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 
 from agent.configuration.model import Configuration
 from agent.coordination.coordinator import Coordinator
-from agent.daemon.group_operations import GroupOperations
 from agent.group.loop import GroupLoop
+from agent.operations.groups import GroupOperations
 from agent.reporting.backup_status import RepositoryStatus
 from agent.reporting.events import EventLog
 from agent.reporting.status import GroupStatus, StatusDocument

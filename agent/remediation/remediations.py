@@ -62,7 +62,7 @@ class Remediations:
         self.intake.reconfigure(configuration)
         if self._remediator is None and configuration.remediations:
             await import_in_thread("agent.remediation.remediator")  # it loads an HTTP client and the operations on groups
-            from agent.daemon.group_operations import GroupOperations  # noqa: PLC0415
+            from agent.operations.groups import GroupOperations  # noqa: PLC0415
             from agent.remediation.remediator import Remediator  # noqa: PLC0415
 
             groups = GroupOperations(self._clock, self._coordinator, self._audit, self._loops, self._sentinel_groups)

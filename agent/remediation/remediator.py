@@ -33,11 +33,11 @@ from agent.coordination.remediation_runs import (
     write_operation,
 )
 from agent.coordination.watch import Then, watch
-from agent.daemon.group_operations import GroupOperations
 from agent.decision.event_kind import EventKind
 from agent.decision.transaction import Operation, Verb
 from agent.monitoring.gates import GateKeeper
 from agent.monitoring.silences import Silences
+from agent.operations.groups import GroupOperations
 from agent.policies.alert_matching import MatchedAlerts
 from agent.policies.remediation import (
     Evidence,

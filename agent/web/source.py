@@ -106,7 +106,7 @@ class StatusSource(Protocol):
 
 
 class GroupSource(Protocol):
-    """Operators' requests to groups; see daemon/group_operations.py. The methods raise `CoordinationRefused` or `CoordinationError`."""
+    """Operators' requests to groups; see operations/groups.py. The methods raise `CoordinationRefused` or `CoordinationError`."""
 
     def has_group(self, group: str, /) -> bool: ...
 

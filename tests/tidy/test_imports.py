@@ -134,7 +134,7 @@ EDGES = {
     "agent.cli": ("agent.__main__",),
 }
 """Which packages may import each outermost package. The daemon imports the web server, and the command line imports the daemon."""
-SHARED_EDGE_MODULES = ("agent.daemon.group_operations", "agent.daemon.parts", "agent.daemon.start_files", "agent.daemon.wiring")
+SHARED_EDGE_MODULES = ("agent.daemon.parts", "agent.daemon.start_files", "agent.daemon.wiring")
 """The modules of those packages that ALLOWED_IMPORTS alone restricts."""
 
 
@@ -155,10 +155,13 @@ ALLOWED_IMPORTS: Mapping[str, str] = {
     "demo": "watchdog toolkit actions reporting",
     "traffic": "toolkit actions decision policies configuration coordination monitoring reporting",
     "group": "toolkit watchdog actions decision configuration coordination routing engines",
+    "operations": "toolkit decision configuration coordination reporting engines group",
     "simulation": "toolkit watchdog actions decision coordination routing engines group",
     "notifications": "toolkit checks actions decision policies configuration coordination monitoring reporting",
-    "remediation": "toolkit checks actions decision policies configuration coordination monitoring reporting engines group daemon",
-    "jobs": "watchdog toolkit checks actions decision policies configuration coordination reporting engines traffic group daemon",
+    "remediation": "toolkit checks actions decision policies configuration coordination monitoring reporting engines group operations",
+    "jobs": (
+        "watchdog toolkit checks actions decision policies configuration coordination reporting engines traffic group operations daemon"
+    ),
     "preconditions": (
         "toolkit checks actions decision configuration coordination routing monitoring reporting engines group remediation daemon"
     ),

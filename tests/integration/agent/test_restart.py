@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 AGENT = Path(__file__).parents[1] / "agents" / "import_logging_agent.py"
 DEFERRED_MODULES = (
-    *("agent.daemon.group_operations", "agent.daemon.reloading", "agent.daemon.status_service", "agent.daemon.subsystems"),
+    *("agent.operations.groups", "agent.daemon.reloading", "agent.daemon.status_service", "agent.daemon.subsystems"),
     *("agent.jobs", "agent.monitoring", "agent.notifications", "agent.remediation", "agent.traffic", "agent.web.server", "aiohttp.web"),
     *("prometheus_client", "agent.reporting.status", "agent.daemon.group_status_service", "agent.preconditions"),
 )

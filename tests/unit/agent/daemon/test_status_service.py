@@ -14,7 +14,6 @@ from agent.coordination.history import HistoryEntry, HistoryReason, append
 from agent.coordination.intents import StoredIntent
 from agent.coordination.local.coordinator import LocalCoordinator
 from agent.coordination.values import decode
-from agent.daemon.group_operations import GroupOperations
 from agent.daemon.group_status_service import COORDINATOR_TIMEOUT_S, GroupStatusService
 from agent.daemon.status_service import StatusService
 from agent.decision.event_kind import EventKind
@@ -27,6 +26,7 @@ from agent.group.fences.watchdog_client import WatchdogClient
 from agent.monitoring.availability.history import AvailabilityHistory
 from agent.monitoring.gates import GateKeeper
 from agent.monitoring.scheduler import ScheduledCheck, Scheduler
+from agent.operations.groups import GroupOperations
 from agent.reporting.events import EventLog
 from agent.reporting.status import WatchdogStatus
 from agent.toolkit.clock import SystemClock

@@ -13,11 +13,11 @@ import structlog
 
 from agent.configuration.loader import load
 from agent.coordination.local.coordinator import LocalCoordinator
-from agent.daemon.group_operations import GroupOperations
 from agent.jobs.host import Host
 from agent.jobs.record import Job, Step
 from agent.jobs.runner import JobRunner
 from agent.jobs.store import JobStore
+from agent.operations.groups import GroupOperations
 from agent.reporting.events import EventLog
 from agent.reporting.job_status import JobOutcome
 from agent.toolkit.clock import SystemClock

@@ -9,9 +9,9 @@ import structlog
 from agent.configuration.loader import load
 from agent.coordination.local.coordinator import LocalCoordinator
 from agent.coordination.measured import MeasuredCoordinator
-from agent.daemon.group_operations import GroupOperations
 from agent.jobs.host import Host
 from agent.jobs.service import Jobs
+from agent.operations.groups import GroupOperations
 from agent.reporting.events import EventLog
 from agent.toolkit.clock import SystemClock
 from tests.polling import eventually_async, holds_async

@@ -25,12 +25,12 @@ from agent.coordination.remediation_runs import (
     write_operation,
 )
 from agent.coordination.values import encode
-from agent.daemon.group_operations import GroupOperations
 from agent.decision.event_kind import EventKind
 from agent.decision.transaction import Operation, Verb
 from agent.monitoring.gates import GateKeeper
 from agent.monitoring.scheduler import Scheduler
 from agent.monitoring.silences import Silences
+from agent.operations.groups import GroupOperations
 from agent.policies.remediation import RESEND_S, Verdict
 from agent.remediation.remediations import Remediations
 from agent.remediation.remediator import Remediator

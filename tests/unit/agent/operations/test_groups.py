@@ -13,7 +13,6 @@ from agent.coordination.intents import StoredIntent, finish_transaction
 from agent.coordination.job_marker import JobMarker, marker_key
 from agent.coordination.local.coordinator import LocalCoordinator
 from agent.coordination.values import decode, encode
-from agent.daemon.group_operations import GroupOperations
 from agent.decision.command import IntentOutcome
 from agent.decision.lease import Position, intent_key, order_key
 from agent.decision.memory import Memory
@@ -22,6 +21,7 @@ from agent.decision.situation import Situation
 from agent.decision.transaction import Entry
 from agent.decision.view import EndpointView, IntentKind, ServiceState, View
 from agent.engines.rules import decide
+from agent.operations.groups import GroupOperations
 from agent.reporting.events import EventLog
 from agent.toolkit.errors import CoordinationRefused
 from tests.polling import eventually_async

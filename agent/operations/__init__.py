@@ -1,0 +1,1 @@
+"""What operators, jobs and remediations can ask of a group."""

@@ -62,7 +62,6 @@ class HeartbeatOptions(StatefulOptions):
 class LastHeartbeat(Facts):
     """The content of the state file. Before the first heartbeat, `exit_code` is None and `wall_s` is when the wait for it began."""
 
-    may_grow: ClassVar[bool] = True
     wall_s: float
     exit_code: int | None = None
 

@@ -10,7 +10,6 @@ import os
 import tempfile
 from dataclasses import dataclass
 from pathlib import Path
-from typing import ClassVar
 
 from actions.base import ActionError
 from actions.ownership import set_path_owner
@@ -29,7 +28,6 @@ OWNER_TIMEOUT_S = 90.0
 class Claim:
     """The content of the file. Each member is NAME@ADDRESS:PORT."""
 
-    may_grow: ClassVar[bool] = True
     group: str
     members: tuple[str, ...]
     wall_s: float

@@ -8,7 +8,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
-from typing import Annotated, ClassVar
+from typing import Annotated
 
 DAY_S = 86400.0
 TAG = "quorate"
@@ -24,7 +24,6 @@ _ID = re.compile(r"[0-9a-f]{64}")
 class Snapshot:
     """One RDB file."""
 
-    may_grow: ClassVar[bool] = True
     wall_s: float
     """A whole second. The snapshot contains no later write."""
     keys: int

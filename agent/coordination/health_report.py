@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from typing import ClassVar
 
 from agent.coordination.coordinator import Snapshot
 from agent.coordination.values import decode
@@ -33,7 +32,6 @@ def health_report_key(node: str) -> str:
 class ReportedCheck:
     """A node's result for one check or component. `for_s` is how long it has had this status."""
 
-    may_grow: ClassVar[bool] = True
     status: Status
     for_s: float
     sentence: str = ""
@@ -59,7 +57,6 @@ class ReportedCheck:
 class ReportedPool:
     """A node pool. Its settings (`terms`) are text for comparison and display, and empty if unknown."""
 
-    may_grow: ClassVar[bool] = True
     name: str
     terms: Mapping[str, str] = field(default_factory=dict)
 
@@ -68,7 +65,6 @@ class ReportedPool:
 class ReportedCloudspace:
     """A Kubernetes cluster (cloudspace) as its check last saw it. `available_nodes` is None if currently unknown."""
 
-    may_grow: ClassVar[bool] = True
     name: str
     region: str
     available_nodes: int | None
@@ -79,7 +75,6 @@ class ReportedCloudspace:
 class UptimeQuery:
     """A request for the availability in a period. Unlike the rest of a report it has times, which each node takes as its own clock's."""
 
-    may_grow: ClassVar[bool] = True
     identity: str
     start_ms: int
     end_ms: int
@@ -99,7 +94,6 @@ class UptimeQuery:
 class NodeHealthReport:
     """One node's health report. `beat` increases with each write by the same agent process."""
 
-    may_grow: ClassVar[bool] = True
     beat: int
     incarnation: str
     checks: Mapping[str, ReportedCheck] = field(default_factory=dict)

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass, fields, replace
 from functools import lru_cache
-from typing import ClassVar
 
 from agent.coordination.values import DECODE_CACHE_SIZE
 from agent.decision.lease import member_key
@@ -59,7 +58,6 @@ class _StoredVip:
 class _Extras:
     """The keys that are stored beside the member's fields."""
 
-    may_grow: ClassVar[bool] = True
     beat: int
     standing: tuple[str, ...] = ()
     routes: tuple[_StoredVip, ...] = ()

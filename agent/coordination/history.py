@@ -7,7 +7,6 @@ import math
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from enum import StrEnum
-from typing import ClassVar
 
 from agent.coordination.coordinator import Coordinator
 from agent.coordination.values import decode, encode
@@ -68,7 +67,6 @@ LEADER_CHANGES = tuple(reason for reason in HistoryReason if reason not in WITHO
 class HistoryStep:
     """One step of a failover (detected, fenced, stopped, vacated, elected, promoted), `at_s` seconds after the last write."""
 
-    may_grow: ClassVar[bool] = True
     name: str
     at_s: float
 
@@ -77,7 +75,6 @@ class HistoryStep:
 class HistoryEntry:
     """The start of an epoch, or an event within it. Times are Unix times by the writer's clock; `duration_s` is the write outage."""
 
-    may_grow: ClassVar[bool] = True
     epoch: int
     leader: str
     previous_leader: str | None
@@ -99,7 +96,6 @@ class HistoryEntry:
 class _PredecessorSteps:
     """The previous leader's steps, timed relative to its release of the lease, because clocks on different hosts are never compared."""
 
-    may_grow: ClassVar[bool] = True
     steps: tuple[HistoryStep, ...]
 
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import contextlib
 from dataclasses import dataclass, replace
-from typing import ClassVar
 
 from agent.coordination.coordinator import Coordinator, Refused, Snapshot
 from agent.coordination.values import decode, decode_lease, encode
@@ -32,7 +31,6 @@ DELETE_BATCH_SIZE = 30
 class StoredIntent:
     """The stored value of a request. `created_wall_s` is Unix time, for display only. `outcome` is None while it is pending."""
 
-    may_grow: ClassVar[bool] = True
     kind: IntentKind
     node: str | None
     epoch: int

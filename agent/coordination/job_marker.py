@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import ClassVar
 
 from agent.coordination.values import decode
 from agent.decision.lease import group_prefix
@@ -17,7 +16,6 @@ TRAFFIC_PREFIX = "_traffic/"
 class JobMarker:
     """Written and deleted together with the job's record."""
 
-    may_grow: ClassVar[bool] = True
     identity: str
     kind: str
     is_disruptive: bool

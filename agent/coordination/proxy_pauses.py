@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import dataclass
 from hashlib import sha256
-from typing import ClassVar
 
 from agent.coordination.coordinator import Coordinator
 from agent.coordination.values import decode, encode
@@ -22,7 +21,6 @@ TIMEOUT_S = 1.0
 class ProxyPause:
     """The databases that a node has paused, or is about to pause."""
 
-    may_grow: ClassVar[bool] = True
     databases: tuple[str, ...]
 
 

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from typing import ClassVar
 
 from agent.coordination.coordinator import Snapshot
 from agent.coordination.values import decode, encode
@@ -26,7 +25,6 @@ MAX_MESSAGE_LENGTH = 300
 class StoredPause:
     """A pause of all remediations. While it exists, no node starts a step."""
 
-    may_grow: ClassVar[bool] = True
     who: str
     why: str
     since_wall_s: float
@@ -36,7 +34,6 @@ class StoredPause:
 class StoredPastRun:
     """An earlier run that executed a step. Each node counts its age from when it first saw it; `began_wall_s` is for display."""
 
-    may_grow: ClassVar[bool] = True
     identity: str
     began_wall_s: float
     helped: bool | None = None
@@ -46,7 +43,6 @@ class StoredPastRun:
 class StoredFix:
     """The fields of a run that helped."""
 
-    may_grow: ClassVar[bool] = True
     identity: str
     alert: str
     arrived_wall_s: float
@@ -59,7 +55,6 @@ class StoredFix:
 class StoredRun:
     """The newest run of one remediation on one node."""
 
-    may_grow: ClassVar[bool] = True
     identity: str
     alert: str
     """The name of the alert that triggered the run."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import ClassVar
 
 from agent.coordination.coordinator import Snapshot
 from agent.coordination.values import decode, encode
@@ -17,7 +16,6 @@ KEY = "_silences"
 class StoredSilence:
     """One request to silence checks. Its end is a Unix time, because it must outlast restarts of all agents."""
 
-    may_grow: ClassVar[bool] = True
     checks: tuple[str, ...]
     until_wall_s: float
     who: str
@@ -28,7 +26,6 @@ class StoredSilence:
 class StoredSilences:
     """All silences. Expired ones are removed by the next change."""
 
-    may_grow: ClassVar[bool] = True
     silences: tuple[StoredSilence, ...] = ()
 
 

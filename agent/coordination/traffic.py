@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import ClassVar
 
 from agent.coordination.coordinator import Committed, Coordinator, Snapshot
 from agent.coordination.job_marker import TRAFFIC_PREFIX, JobMarker, marker_key
@@ -20,7 +19,6 @@ TIMEOUT_S = 3.0
 class ProxyReport:
     """The state of one node's proxy. It is written when it changes, and every second during a rollout."""
 
-    may_grow: ClassVar[bool] = True
     serial: int = 0
     """The serial number of the traffic record that the node is applying."""
     wanted: Weights = field(default_factory=dict)

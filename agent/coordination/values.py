@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Hashable
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import ClassVar, TypeVar, cast
+from typing import TypeVar, cast
 
 from agent.decision.lease import LeaseRecord, Position, UnreadableRecord, decode_record
 from agent.decision.view import Branch
@@ -24,7 +24,6 @@ T = TypeVar("T")
 class VoteValue:
     """A voter's opinion of the leader's service in one epoch."""
 
-    may_grow: ClassVar[bool] = True
     epoch: int
     down: bool
     evidence: str = ""
@@ -34,7 +33,6 @@ class VoteValue:
 class ConsentValue:
     """A member's bootstrap confirmation: its service is read-only and stays so without a lease."""
 
-    may_grow: ClassVar[bool] = True
     incarnation: str
     position: Position | None
     system_identifier: str | None

@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Any, ClassVar, cast
+from typing import Any, cast
 
 RATE_ERROR = 0.01
 """The largest relative error of a clock's rate for which safety is guaranteed."""
@@ -131,7 +131,6 @@ class Receipt:
     `nonces` identify the lease writes that were taken over. The statement stays true, so a late write of it is harmless.
     """
 
-    may_grow: ClassVar[bool] = True
     epoch: int
     incarnation: str
     nonces: tuple[str, ...]

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import ClassVar
 
 from agent.decision.severity import Severity
 
@@ -27,7 +26,6 @@ class PreconditionState(StrEnum):
 class PreconditionResult:
     """What `node` found when it tested the precondition `name` for `subject`. A newer agent may know more states and severities."""
 
-    may_grow: ClassVar[bool] = True
     name: str
     node: str
     state: str
@@ -83,7 +81,6 @@ class PreconditionResult:
 class LoginFailure:
     """One connection or login to a member that has failed."""
 
-    may_grow: ClassVar[bool] = True
     purpose: str
     sentence: str
     is_rejected: bool = True
@@ -94,7 +91,6 @@ class LoginFailure:
 class LoginAnswer:
     """What a node found when it logged in to the member that made `request`."""
 
-    may_grow: ClassVar[bool] = True
     request: str
     failures: tuple[LoginFailure, ...] = ()
 
@@ -103,7 +99,6 @@ class LoginAnswer:
 class PreconditionReport:
     """The part of a heartbeat that has a node's results."""
 
-    may_grow: ClassVar[bool] = True
     findings: tuple[PreconditionResult, ...] = ()
     """The results other than passes and advice, the most urgent first."""
     has_vip_link: bool | None = None

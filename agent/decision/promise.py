@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import ClassVar
 
 from agent.decision.lease_record import Position
 from agent.toolkit.instant import Instant
@@ -16,7 +15,6 @@ class PromiseRequest:
     `nonce` identifies the round; `wait_s` is the longest wait of the leader's records.
     """
 
-    may_grow: ClassVar[bool] = True
     group: str
     epoch: int
     nonce: str
@@ -36,7 +34,6 @@ class PromiseRequest:
 class PromiseReply:
     """A voter's reply to one request. `reason` explains a refusal, and is empty if the voter acknowledges."""
 
-    may_grow: ClassVar[bool] = True
     member: str
     group: str
     epoch: int

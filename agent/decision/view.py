@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import ClassVar
 
 from agent.decision.command import Command, HookRole
 from agent.decision.group import FenceLayer, GroupSpec
@@ -94,7 +93,6 @@ class RefusalCause(StrEnum):
 class AclUser:
     """A Redis user. `login_digest` covers its passwords, and is keyed so that it cannot be used to test a guess."""
 
-    may_grow: ClassVar[bool] = True
     name: str
     rules_digest: str
     login_digest: str
@@ -104,7 +102,6 @@ class AclUser:
 class RedisAccess:
     """The ACL users and the modules of a Redis server."""
 
-    may_grow: ClassVar[bool] = True
     digest: str = ""
     """A digest of all users, or empty if unknown."""
     users: tuple[AclUser, ...] | None = None
@@ -121,7 +118,6 @@ class RedisAccess:
 class LogicalSlots:
     """What a Postgres server contributes to keeping logical replication slots across a failover."""
 
-    may_grow: ClassVar[bool] = True
     failover: tuple[str, ...] = ()
     """On a primary, the valid slots with the option `failover`. On a standby, the copies of them that could be used after a promotion."""
     awaited: tuple[str, ...] = ()
@@ -134,7 +130,6 @@ class LogicalSlots:
 class Inventory:
     """Server objects and settings that replication does not copy, for comparing members. Reported only; no rule reads it."""
 
-    may_grow: ClassVar[bool] = True
     logical_slots: tuple[str, ...] = ()
     physical_slots: tuple[str, ...] = ()
     """The physical replication slots, except quorate's own."""
@@ -169,7 +164,6 @@ class Inventory:
 class Storage:
     """The size of a member's data, and the free space for a second copy beside it."""
 
-    may_grow: ClassVar[bool] = True
     data_bytes: int
     free_bytes: int
     reserve_bytes: int = 0
@@ -180,7 +174,6 @@ class Storage:
 class RebuildProgress:
     """The progress of a rewind or a base backup. `total_bytes` is 0 while it is unknown."""
 
-    may_grow: ClassVar[bool] = True
     phase: str
     done_bytes: int = 0
     total_bytes: int = 0
@@ -338,7 +331,7 @@ class CircuitState(StrEnum):
 class EndpointView:
     """A DNS record or proxy that routes clients to the leader. Only the node that maintains it checks it.
 
-    No field may be added, because released agents would reject the heartbeat.
+    No field may be added, because agents of 0.4.0 would reject the heartbeat.
     """
 
     name: str
@@ -511,6 +504,10 @@ class MemberView:
     """Whether its agent understands a `history` that is only the recent part (replication/recent_history.py)."""
     is_stopping: bool = False
     """As in ServiceView. It is not a state of its own, because older agents could not read that."""
+
+
+PUBLISHED_SERVICE_FIELDS = tuple(name for name in ServiceView.__slots__ if name in MemberView.__slots__)
+"""The fields that a node copies from its service to its heartbeat. Give a field the same name in both classes to publish it."""
 
 
 @dataclass(frozen=True, slots=True)

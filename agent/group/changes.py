@@ -7,18 +7,30 @@ cause three out of four runs.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import fields
 from operator import attrgetter
 
 from agent.coordination.reading import GroupReading
 from agent.decision.lease import LeaseRecord
-from agent.decision.view import LeaseView, MemberView, Replica, ServiceState, ServiceView
+from agent.decision.view import PUBLISHED_SERVICE_FIELDS, LeaseView, MemberView, Replica, ServiceState, ServiceView
 from agent.toolkit.instant import observer_elapsed_s
 
-_stable_lease_fields = attrgetter(
-    *(field.name for field in fields(LeaseRecord) if field.name not in ("sequence", "nonce", "wrote_to", "acknowledged"))
+VOLATILE_FIELDS = frozenset(
+    {
+        # These advance during routine work.
+        *("polled_at", "heartbeat_at", "position", "leader_wrote_to", "highest_epoch", "highest_sequence", "epoch_state"),
+        *("replicas", "sightings", "replay_lag_bytes", "last_write_wall_s", "storage", "rebuild"),
+        # These are reports, which can differ at every poll.
+        *("sentence", "warning", "error", "last_error", "write_refusal", "archive_gap"),
+        *("inventory", "endpoints", "unknown_replicas", "addresses"),
+    }
 )
-"""The fields of a lease record that a renewal does not change."""
+"""The fields of `ServiceView` and `MemberView` that can wait for the next decision and heartbeat. A change of any other field cannot."""
+_RENEWED_FIELDS = frozenset({"sequence", "nonce", "wrote_to", "acknowledged"})
+
+_stable_lease_fields = attrgetter(*(name for name in LeaseRecord.__slots__ if name not in _RENEWED_FIELDS))
+_stable_member_fields = attrgetter(*(name for name in MemberView.__slots__ if name not in VOLATILE_FIELDS))
+_stable_service_fields = attrgetter(*(name for name in ServiceView.__slots__ if name not in VOLATILE_FIELDS))
+_stable_published_fields = attrgetter(*(name for name in PUBLISHED_SERVICE_FIELDS if name not in VOLATILE_FIELDS))
 
 # ------------------------------------------------------------------ coordinator readings
 
@@ -72,41 +84,17 @@ def _have_members_changed(previous: Mapping[str, MemberView], current: Mapping[s
             continue
         if observer_elapsed_s(old.heartbeat_at, member.heartbeat_at) >= silence_s or _timeline(old) != _timeline(member):
             return True
-        if _stable_member_fields(member) != _stable_member_fields(old):
+        if _stable_member_fields(member) != _stable_member_fields(old) or _sighted(member) != _sighted(old):
             return True
     return False
 
 
-def _stable_member_fields(member: MemberView) -> tuple[object, ...]:
-    """Return the fields of a member that do not change during routine progress."""
-    return (
-        member.incarnation,
-        member.state,
-        member.history,
-        member.stopped_for_epoch,
-        member.upstream,
-        member.receiving,
-        member.system_identifier,
-        member.problem,
-        member.replication_name,
-        member.is_reloaded,
-        member.logical_slots,
-        member.has_duplicate_name,
-        member.is_shutting_down,
-        member.max_lag_bytes,
-        member.consent,
-        member.diverged,
-        member.paused_epoch,
-        member.vips,
-        member.shared_settings,
-        member.promised_epoch,
-        member.preconditions,
-        tuple((sighting.node, sighting.epoch) for sighting in member.sightings),
-    )
+def _sighted(member: MemberView) -> list[tuple[str, int]]:
+    return [(sighting.node, sighting.epoch) for sighting in member.sightings]
 
 
-def _timeline(member: MemberView) -> int | None:
-    return None if member.position is None else member.position.timeline
+def _timeline(view: MemberView | ServiceView) -> int | None:
+    return None if view.position is None else view.position.timeline
 
 
 # ------------------------------------------------------------------ the local service
@@ -117,11 +105,10 @@ def decision_inputs(service: ServiceView) -> tuple[object, ...]:
 
     An advancing position can wait for the next iteration. The time for which a standby has been unresponsive cannot.
     """
-    timeline = None if service.position is None else service.position.timeline
     replicas = (
         tuple(replica_decision_inputs(replica, service) for replica in service.replicas) if service.state is ServiceState.PRIMARY else ()
     )
-    return timeline, replicas, stable_service_fields(service)
+    return _timeline(service), replicas, _stable_service_fields(service)
 
 
 def replica_decision_inputs(replica: Replica, service: ServiceView) -> tuple[object, ...]:
@@ -134,45 +121,6 @@ def replica_decision_inputs(replica: Replica, service: ServiceView) -> tuple[obj
     return replica.name, replica.sender_pid, replica.streaming, replica.is_sync, has_caught_up, None if is_responding else service.polled_at
 
 
-def stable_service_fields(service: ServiceView) -> tuple[object, ...]:
-    """Return the fields of a service that do not change during routine progress."""
-    return (
-        service.state,
-        service.since,
-        service.initialised,
-        service.history,
-        service.system_identifier,
-        service.upstream,
-        service.receiving,
-        service.stopped_for_epoch,
-        service.sealed,
-        service.sync_names,
-        service.sync_effective_lsn,
-        service.impersonated,
-        service.has_unprotected_commits,
-        service.promoted_timelines,
-        service.unhealthy_reason,
-        service.restart_reason,
-        service.is_busy,
-        service.is_waiting_for_disk,
-        service.pending_restore,
-        service.is_delayed,
-    )
-
-
 def urgent_heartbeat_fields(service: ServiceView) -> tuple[object, ...]:
     """Return the fields whose change must be published immediately. An advancing position can wait for the next heartbeat."""
-    return (
-        service.state,
-        service.stopped_for_epoch,
-        service.upstream,
-        service.receiving,
-        service.history,
-        service.system_identifier,
-        service.position.timeline if service.position is not None else None,
-        service.unhealthy_reason,
-        service.write_refusal,
-        service.pending_restore,
-        service.is_delayed,
-        service.replication_name,
-    )
+    return _timeline(service), service.unhealthy_reason, service.write_refusal, _stable_published_fields(service)

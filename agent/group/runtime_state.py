@@ -29,6 +29,7 @@ from agent.decision.settings import for_heartbeat
 from agent.decision.sites import is_move
 from agent.decision.transaction import Operation
 from agent.decision.view import (
+    PUBLISHED_SERVICE_FIELDS,
     CoordinationView,
     EndpointView,
     FenceView,
@@ -492,10 +493,9 @@ class GroupRuntimeState:
         others = () if self.reading is None else (member for name, member in self.reading.members.items() if name != self.node)
         shutdown_message = "" if self.shutdown_since is None else "shutting down"
         data_problem = service.pending_restore or self.outdated_data
-        return MemberView(
-            name=self.node,
-            heartbeat_at=now,
-            incarnation=self.incarnation,
+        copied = {name: getattr(service, name) for name in PUBLISHED_SERVICE_FIELDS}
+        return replace(
+            MemberView(self.node, now, self.incarnation, **copied),
             problem=duplicate_warning or shutdown_message or data_problem or service.unhealthy_reason or self._fencing_problem(),
             outdated_data=self.outdated_data,
             paused_epoch=record.epoch if record is not None and record.paused else None,
@@ -521,28 +521,9 @@ class GroupRuntimeState:
             diverged=self.diverged,
             last_error=last_error(self.failure, service, next(iter(self.coordinator_errors.values()), "")),
             inventory=for_heartbeat(service.inventory, others),
-            logical_slots=service.logical_slots,
-            state=service.state,
-            is_stopping=service.is_stopping,
-            position=service.position,
-            history=service.history,
             reads_recent_history=True,
-            system_identifier=service.system_identifier,
-            upstream=service.upstream,
-            receiving=service.receiving,
-            stopped_for_epoch=service.stopped_for_epoch,
-            is_reloaded=service.is_reloaded,
             is_position_uncertain=service.is_reloaded and not service.is_position_final,
-            is_append_only=service.is_append_only,
-            is_delayed=service.is_delayed,
             warning=". ".join(filter(None, (self.endpoint_problem(), service.warning))),
-            replication_name=service.replication_name,
-            replay_lag_bytes=service.replay_lag_bytes,
-            pending_restore=service.pending_restore,
-            archive_gap=service.archive_gap,
-            last_write_wall_s=service.last_write_wall_s,
-            storage=service.storage,
-            rebuild=service.rebuild,
         )
 
     def _unknown_replicas(self, now: Instant) -> tuple[str, ...]:

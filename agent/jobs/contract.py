@@ -132,7 +132,7 @@ class JobContext(Protocol[R]):
 class JobKind(ABC, Generic[P, R]):
     """A kind of job, for one job on one node. Each step is a method `async def NAME(self, context: JobContext[R]) -> None`.
 
-    `P` validates the parameters of a request. `R` is a frozen dataclass that `agent.toolkit.codec` can store, with `may_grow`.
+    `P` validates the parameters of a request. `R` is a frozen dataclass that `agent.toolkit.codec` can store.
     """
 
     parameters_type: type[P]

@@ -9,7 +9,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import Annotated, ClassVar
+from typing import Annotated
 
 from agent.reporting.job_status import JobEvent, JobOutcome
 
@@ -34,7 +34,6 @@ class Placement(StrEnum):
 class Step:
     """One step of a job. It runs the method of the job's kind that has this `name`."""
 
-    may_grow: ClassVar[bool] = True
     name: str
     title: str
     """A description for display, such as "back up to repository 2"."""
@@ -66,7 +65,6 @@ class Runner:
 class Job:
     """An open job, or the report of one that has ended. Wall-clock times are only for display."""
 
-    may_grow: ClassVar[bool] = True
     identity: JobId
     subject: KeySegment
     kind: KeySegment
@@ -125,7 +123,6 @@ class Job:
 class Summary:
     """A summary of the past jobs of one kind and subject, which every agent reads."""
 
-    may_grow: ClassVar[bool] = True
     last: Job | None = None
     """The newest report of a job that ran, without its steps and events."""
     success_identity: str = ""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
-from typing import ClassVar, TypeVar, cast
+from typing import TypeVar, cast
 
 from actions.base import ActionError
 from agent.configuration.section import Name, Section
@@ -59,7 +59,6 @@ class RestartParameters(SharedParameters):
 class RestartResults:
     """The results of a restart. `intent` is the ID of the switchover request, if one was needed."""
 
-    may_grow: ClassVar[bool] = True
     intent: KeySegment = ""
 
 

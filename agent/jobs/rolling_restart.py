@@ -11,7 +11,6 @@ import asyncio
 import contextlib
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
-from typing import ClassVar
 
 from agent.decision.command import IntentOutcome
 from agent.decision.conditions import is_under_operator_control
@@ -40,7 +39,6 @@ class RollingRestartParameters(SharedParameters):
 class RollingRestartResults(RestartResults):
     """`restarted`: the members that the plan restarts."""
 
-    may_grow: ClassVar[bool] = True
     restarted: tuple[str, ...] = ()
     has_paused: bool = False
 

@@ -12,7 +12,6 @@ import shutil
 import signal
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import ClassVar
 
 import structlog
 
@@ -33,7 +32,6 @@ DELETE_ATTEMPTS = 5
 class Leftovers:
     """The content of the workspace file: the processes and directories to clean up."""
 
-    may_grow: ClassVar[bool] = True
     processes: tuple[ProcessIdentity, ...] = ()
     directories: tuple[str, ...] = ()
 

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
-from typing import ClassVar
 
 from agent.coordination.coordinator import Snapshot
 from agent.coordination.values import decode, encode
@@ -32,7 +31,6 @@ MAX_MARKS = 50
 class NotifiedProblem:
     """A problem that has been notified. `by`: the node that reported it and will report its resolution."""
 
-    may_grow: ClassVar[bool] = True
     by: str
     began_wall_s: float
     times: int = 1
@@ -45,7 +43,6 @@ class NotifiedProblem:
 class UnsentMessage:
     """A notification that is not delivered yet. `tried`: the nodes that have had it; the last one has it now."""
 
-    may_grow: ClassVar[bool] = True
     message: Message
     tried: tuple[str, ...]
 
@@ -54,7 +51,6 @@ class UnsentMessage:
 class NotificationLog:
     """One channel's record of notifications. `marks`: events that every node sees and that one has already reported."""
 
-    may_grow: ClassVar[bool] = True
     known: Mapping[str, NotifiedProblem]
     unsent: tuple[UnsentMessage, ...] = ()
     marks: tuple[str, ...] = ()

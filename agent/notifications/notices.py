@@ -11,7 +11,6 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from enum import StrEnum
-from typing import ClassVar
 
 from agent.reporting.status import Level
 from agent.toolkit.text import clean
@@ -39,7 +38,6 @@ class Stage(StrEnum):
 class Notice:
     """One item of a notification. `wall_s`: when the condition began or resolved, or when the event happened."""
 
-    may_grow: ClassVar[bool] = True
     event: str
     subject: str
     """The name of the group, check or other object that the notice is about."""
@@ -73,7 +71,6 @@ class Notice:
 class Message:
     """A notification: the notices that are sent together."""
 
-    may_grow: ClassVar[bool] = True
     identity: str
     node: str
     """The node that created the message."""

@@ -11,7 +11,6 @@ import contextlib
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import ClassVar
 
 import structlog
 
@@ -42,7 +41,6 @@ DISK_TIMEOUT_S = 5.0
 class QueuedMessage:
     """A queued notification, and the hashes of the addresses that have already received it."""
 
-    may_grow: ClassVar[bool] = True
     message: Message
     done: tuple[str, ...] = ()
     is_held: bool = False
@@ -53,7 +51,6 @@ class QueuedMessage:
 class QueueFile:
     """The content of the queue file."""
 
-    may_grow: ClassVar[bool] = True
     waiting: tuple[QueuedMessage, ...] = ()
 
 

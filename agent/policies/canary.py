@@ -11,7 +11,6 @@ import math
 import operator
 from bisect import bisect_left
 from dataclasses import dataclass
-from typing import ClassVar
 
 MIN_BAD_REQUESTS = 5
 """Fewer errors or slow requests than this never cause a rollback."""
@@ -28,7 +27,6 @@ MAX_SHORTFALL = 0.05
 class Counts:
     """The finished requests of one side. `slow` is 0 if latency is not measured."""
 
-    may_grow: ClassVar[bool] = True
     requests: int = 0
     errors: int = 0
     slow: int = 0
@@ -55,7 +53,6 @@ class Counts:
 class Margins:
     """By how much the new side's share of each kind of request may exceed the old side's. None if it is not measured."""
 
-    may_grow: ClassVar[bool] = True
     errors: float
     slow: float | None
     client_errors: float | None = None
@@ -65,7 +62,6 @@ class Margins:
 class Comparison:
     """The counts of both sides."""
 
-    may_grow: ClassVar[bool] = True
     new: Counts
     old: Counts
 

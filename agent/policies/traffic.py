@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
-from typing import ClassVar
 
 from agent.policies.balance import SideState, balanced_weights
 
@@ -37,7 +36,6 @@ class SplitSpec:
 class LastRollout:
     """The last rollout to a side. Its reason usually names the version that the side runs."""
 
-    may_grow: ClassVar[bool] = True
     job: str
     why: str
     outcome: str
@@ -52,7 +50,6 @@ class LastRollout:
 class TrafficRecord:
     """The weights that the last rollout or operator requested. With `balance`, `weights` are an override, or empty."""
 
-    may_grow: ClassVar[bool] = True
     serial: int
     """Increases with every change except a rollout's heartbeat (`beat`)."""
     active: str
@@ -73,7 +70,6 @@ class TrafficRecord:
 class SplitState:
     """A node's state of a split, which it also stores on disk. `weights` are those that it wants, or empty if it does not know yet."""
 
-    may_grow: ClassVar[bool] = True
     record: TrafficRecord | None = None
     weights: Weights = field(default_factory=dict)
     abandoned_job: str = ""

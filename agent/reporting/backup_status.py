@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import ClassVar
 
 from agent.toolkit.time_text import format_time
 
@@ -12,7 +11,6 @@ from agent.toolkit.time_text import format_time
 class BackupEntry:
     """One backup or snapshot."""
 
-    may_grow: ClassVar[bool] = True
     label: str
     type: str
     started_wall_s: float
@@ -28,7 +26,6 @@ class BackupEntry:
 class TimeRange:
     """A period of Unix time. A Redis snapshot is a period of no length."""
 
-    may_grow: ClassVar[bool] = True
     from_wall_s: float
     to_wall_s: float
 
@@ -37,7 +34,6 @@ class TimeRange:
 class RepositoryStatus:
     """One repository. If it could not be read, `problem` gives the reason, and the other fields have their last known values."""
 
-    may_grow: ClassVar[bool] = True
     number: int
     backups: tuple[BackupEntry, ...] = ()
     """The backups, oldest first. The status document has only the newest few."""
@@ -66,7 +62,6 @@ class RepositoryStatus:
 class BackupStatus:
     """The state of a group's repositories, as `node` last read them."""
 
-    may_grow: ClassVar[bool] = True
     group: str
     tool: str
     node: str

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import ClassVar
 
 
 class JobOutcome(StrEnum):
@@ -26,7 +25,6 @@ class JobOutcome(StrEnum):
 class JobEvent:
     """One line of a job's timeline. `number` counts from 1, and has a gap where old events were dropped."""
 
-    may_grow: ClassVar[bool] = True
     number: int
     wall_s: float
     node: str
@@ -37,7 +35,6 @@ class JobEvent:
 class JobStatus:
     """An open job, or the report of one that has ended (`outcome` is set)."""
 
-    may_grow: ClassVar[bool] = True
     identity: str
     subject: str
     kind: str
@@ -86,7 +83,6 @@ class JobStatus:
 class JobKindStatus:
     """The last run and the next scheduled time of one kind of job for one subject."""
 
-    may_grow: ClassVar[bool] = True
     subject: str
     kind: str
     last: JobStatus | None = None
@@ -111,7 +107,6 @@ class JobKindStatus:
 class JobsStatus:
     """The jobs of this node's groups."""
 
-    may_grow: ClassVar[bool] = True
     open: tuple[JobStatus, ...] = ()
     kinds: tuple[JobKindStatus, ...] = ()
 
@@ -125,7 +120,6 @@ class JobsStatus:
 class JobPlanStatus:
     """What a job would do now. It could start if `refusal` is empty."""
 
-    may_grow: ClassVar[bool] = True
     subject: str
     kind: str
     lines: tuple[str, ...] = ()

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import itertools
 from dataclasses import dataclass
-from typing import ClassVar
 
 MAX_CHANGES = 1000
 """The number of connections in one update, which keeps it below the API's limit on the size of a request."""
@@ -18,7 +17,6 @@ MAX_CHANGES = 1000
 class ConnectionUpdate:
     """The changes since the previous update. actions/vip/connections.py defines how a connection is represented."""
 
-    may_grow: ClassVar[bool] = True
     number: int
     added: tuple[bytes, ...] = ()
     removed: tuple[bytes, ...] = ()
@@ -33,7 +31,6 @@ class ConnectionUpdate:
 class UpdateReply:
     """`is_applied` is false if the member has missed an update."""
 
-    may_grow: ClassVar[bool] = True
     is_applied: bool
 
 

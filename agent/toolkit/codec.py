@@ -3,9 +3,9 @@
 It supports only dataclasses, enums, tuples, frozensets, mappings, optionals, bytes (base64) and scalars. A dataclass that derives from
 another (a Command) stores its class name under "class", so a field of type `Command` gets the right subclass back.
 
-Decoding is strict: a wrong type or an unknown or missing field raises a `CodecError` with its path. A missing field with a default takes
-the default, so older files stay readable. Values exchanged between agents set `may_grow`, so an older agent ignores unknown fields during a
-rolling upgrade. A string of the type `Annotated[str, re.compile(...)]` must match that pattern as a whole.
+A wrong type or a missing field raises a `CodecError` with its path. A missing field with a default takes the default, so older values stay
+readable. An unknown key is ignored, because a newer agent may have written it. A change that older agents must not ignore therefore needs a
+new enum member, which they reject. A string of the type `Annotated[str, re.compile(...)]` must match that pattern as a whole.
 """
 
 from __future__ import annotations
@@ -137,6 +137,24 @@ def loads(kind: type[T], text: bytes) -> T:
     return from_json(kind, raw)
 
 
+def loads_strictly(kind: type[T], text: bytes) -> T:
+    """Like `loads`, but reject unknown keys. Use it for a file in which a misspelt or damaged key must not silently become a default."""
+    value = loads(kind, text)
+    _reject_unknown_keys(json.loads(text), to_json(value), "$")
+    return value
+
+
+def _reject_unknown_keys(raw: Json, known: Json, path: str) -> None:
+    if isinstance(raw, dict) and isinstance(known, dict):
+        for key, item in raw.items():
+            if key not in known:
+                raise CodecError(f"{path}.{key}: unknown key")
+            _reject_unknown_keys(item, known[key], f"{path}.{key}")
+    elif isinstance(raw, list) and isinstance(known, list):
+        for number, (item, known_item) in enumerate(zip(raw, known, strict=False)):
+            _reject_unknown_keys(item, known_item, f"{path}[{number}]")
+
+
 def from_json(kind: type[T], raw: object) -> T:
     """Convert plain JSON to a value of type `kind`. Raises `CodecError`."""
     target_type: Any = kind
@@ -253,13 +271,8 @@ def _read_dataclass(kind: Any, raw: object) -> Any:
     if not isinstance(raw, dict):
         raise _Mismatch(f"{_format_value(raw)} is not a valid {kind.__name__}")
     kind = _class_of(kind, raw)
-    fields = _field_readers(kind)
-    if not raw.keys() <= fields.keys() and not getattr(kind, "may_grow", False):
-        unknown = raw.keys() - fields.keys() - {CLASS_KEY}
-        if unknown:
-            raise _Mismatch(f"{kind.__name__} has no such field", f".{min(unknown)}")
     values: dict[str, Any] = {}
-    for name, (reader, is_required) in fields.items():
+    for name, (reader, is_required) in _field_readers(kind).items():
         if name in raw:
             try:
                 values[name] = reader(raw[name])
@@ -272,8 +285,6 @@ def _read_dataclass(kind: Any, raw: object) -> Any:
 
 def _class_of(kind: Any, raw: dict[str, object]) -> Any:
     if not _is_tagged(kind) and not kind.__subclasses__():
-        if CLASS_KEY in raw:
-            raise _Mismatch(f"{kind.__name__} has no such field", f".{CLASS_KEY}")
         return kind
     by_name = {_stored_name(subclass): subclass for subclass in (kind, *_descendants(kind))}
     name = raw.get(CLASS_KEY, _stored_name(kind) if not _is_tagged(kind) else None)

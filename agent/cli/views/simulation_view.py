@@ -320,7 +320,7 @@ def _run_one(options: SimulateOptions) -> int:
 
 def _load(path: Path) -> Plan:
     try:
-        return codec.loads(Plan, path.read_bytes())
+        return codec.loads_strictly(Plan, path.read_bytes())
     except OSError as error:
         raise UsageError(f"{path}: {error.strerror}") from error
     except codec.CodecError as error:

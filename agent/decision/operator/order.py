@@ -10,7 +10,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import ClassVar
 
 from agent.decision.command import IntentOutcome, RejoinMode
 from agent.decision.lease import Position
@@ -37,7 +36,6 @@ class OrderKind(StrEnum):
 class OrderRequest:
     """The arguments of the operator's command. `node` is the member to promote or to rebuild."""
 
-    may_grow: ClassVar[bool] = True
     kind: OrderKind
     node: str
     assume_down: tuple[str, ...] = ()
@@ -74,7 +72,6 @@ class DataLoss:
     Writes after `since_wall_s` are affected, which is at most `lost_s` seconds of them.
     """
 
-    may_grow: ClassVar[bool] = True
     sentence: str
     lost_bytes: int | None = None
     since_wall_s: float | None = None
@@ -85,7 +82,6 @@ class DataLoss:
 class Order:
     """A request with the facts that its plan was based on. `outcome` is None while the order is open."""
 
-    may_grow: ClassVar[bool] = True
     request: OrderRequest
     epoch: int
     """For `recover`, the epoch that it begins or continues. Otherwise the epoch in which it was planned."""
@@ -134,7 +130,6 @@ class OpenOrder:
 class NodeEpochState:
     """What a node knows of its group, whichever coordinator it came from. A heartbeat without it is from an agent that predates orders."""
 
-    may_grow: ClassVar[bool] = True
     epoch: int
     timeline: int
     """The highest timeline that was used or reserved."""
@@ -154,7 +149,6 @@ class NodeEpochState:
 class Divergence:
     """Why a member is kept read-only. `fork` is the last position that it shares with the leader, or None if that is unknown."""
 
-    may_grow: ClassVar[bool] = True
     sentence: str
     fork: Position | None = None
     extra_bytes: int | None = None

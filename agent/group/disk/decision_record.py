@@ -18,7 +18,7 @@ from agent.decision.command import Command
 from agent.decision.decide import Decision
 from agent.decision.memory import Memory
 from agent.decision.view import View
-from agent.toolkit.codec import CodecError, dumps, loads
+from agent.toolkit.codec import CodecError, dumps, loads, loads_strictly
 from agent.toolkit.errors import UsageError
 from agent.toolkit.files import StorageError, make_private_dir, replace_file
 from agent.toolkit.instant import Instant
@@ -68,7 +68,7 @@ def load_record(path: Path) -> DecisionRecord:
             content = file.read(MAX_BYTES + 1)
         if len(content) > MAX_BYTES:
             raise CodecError(f"the file is larger than {size_text(MAX_BYTES)}")
-        return loads(DecisionRecord, content)
+        return loads_strictly(DecisionRecord, content)
     except OSError as error:
         raise UsageError(f"{path}: {error.strerror or error}") from error
     except CodecError as error:

@@ -26,7 +26,7 @@ from agent.decision.lease import LeaseRecord
 from agent.decision.lease_record import Acknowledged
 from agent.decision.promise import StoredPromise
 from agent.decision.view import LastHookRun
-from agent.toolkit.codec import CodecError, dumps, loads, to_json
+from agent.toolkit.codec import CodecError, dumps, loads, loads_strictly, to_json
 from agent.toolkit.files import StorageError, WriteOutcomeUnknown, make_private_dir, reason_of, replace_file
 from agent.toolkit.threads import JobTimeout, Ticket, Worker
 
@@ -151,7 +151,7 @@ class StateDirectory:
         """Load a group's state. A state copied from another machine counts as lost. It blocks, so call it only at startup."""
         high_water = self._read_high_water(group)
         try:
-            state = loads(GroupState, self._file(group).read_bytes())
+            state = loads_strictly(GroupState, self._file(group).read_bytes())
             joined_epoch = max(state.joined_epoch, _read_number(self._joined_file(group)))
             seen_timeline = _read_number(self._timeline_file(group))
         except FileNotFoundError:
@@ -234,7 +234,7 @@ class StateDirectory:
 
     def _read_high_water(self, group: str) -> HighWaterMark:
         try:
-            return loads(HighWaterMark, self._high_water_file(group).read_bytes())
+            return loads_strictly(HighWaterMark, self._high_water_file(group).read_bytes())
         except (OSError, CodecError):
             return HighWaterMark()
 

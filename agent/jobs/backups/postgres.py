@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import dataclass, replace
-from typing import ClassVar
 
 from actions.base import ActionError
 from actions.postgres.archive_history import last_restore_wall_s, segment_bytes_of
@@ -40,7 +39,6 @@ RETENTION_HOLD_S = 7 * 24 * 3600.0
 class StoredBackup:
     """A backup that the job has completed. pgBackRest takes a full one if there is none to build on."""
 
-    may_grow: ClassVar[bool] = True
     repo: int
     label: str
     type: str
@@ -59,7 +57,6 @@ class StoredBackup:
 class BackupResults:
     """The backups completed so far. After a failover, the new leader continues with the remaining repositories."""
 
-    may_grow: ClassVar[bool] = True
     backups: tuple[StoredBackup, ...] = ()
 
 

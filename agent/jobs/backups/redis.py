@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from dataclasses import dataclass
-from typing import Any, ClassVar
+from typing import Any
 
 from actions.base import ActionError
 from actions.redis.dump import dump, local_info
@@ -34,7 +34,6 @@ POLL_S = 0.5
 class StoredSnapshot:
     """A snapshot in one repository."""
 
-    may_grow: ClassVar[bool] = True
     repo: int
     snapshot: Snapshot
 
@@ -49,7 +48,6 @@ class StoredSnapshot:
 class Results:
     """The results of a Redis backup. `node` is the member that was copied."""
 
-    may_grow: ClassVar[bool] = True
     node: str = ""
     backups: tuple[StoredSnapshot, ...] = ()
 

@@ -9,7 +9,6 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from typing import ClassVar
 
 from actions.base import ActionError
 from agent.configuration.model import Configuration
@@ -31,7 +30,6 @@ MAX_AGE_S = 1800.0
 class RepositoryObservation:
     """The ID that one member found in one repository."""
 
-    may_grow: ClassVar[bool] = True
     identity: str
     wall_s: float
     changed_wall_s: float = 0.0

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import dataclass
-from typing import ClassVar
 
 from agent.coordination.coordinator import Coordinator, Snapshot
 from agent.coordination.values import decode, encode
@@ -32,7 +31,6 @@ class FileRequest:
     Only one member is asked at a time, because two members that sent the same file at once could damage it.
     """
 
-    may_grow: ClassVar[bool] = True
     identity: str
     node: str
     files: tuple[str, ...]
@@ -42,7 +40,6 @@ class FileRequest:
 class LeaderReport:
     """The backup status that the leader publishes. It is rewritten well within `STALE_S`."""
 
-    may_grow: ClassVar[bool] = True
     status: BackupStatus
     wall_s: float
     request: FileRequest | None = None
@@ -52,7 +49,6 @@ class LeaderReport:
 class MemberReport:
     """A member's report: its setup problem, the ID of the last request that it completed, and how many files it archived for that."""
 
-    may_grow: ClassVar[bool] = True
     problem: str = ""
     answered: str = ""
     supplied: int = 0

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import ClassVar
 
 from agent.toolkit.text import pluralise, size_text
 
@@ -18,7 +17,6 @@ MIN_CLIENT_TIMEOUT_S = 10.0
 class Visit:
     """The observations of a site drill in the site to which it moved the group."""
 
-    may_grow: ClassVar[bool] = True
     site: str
     home_site: str
     leader: str = ""
@@ -32,7 +30,6 @@ class Visit:
 class Results:
     """The stored results. A measurement is None until it has been made."""
 
-    may_grow: ClassVar[bool] = True
     rto_objective_s: float
     rpo_objective_s: float
     old_leader: str

@@ -11,7 +11,7 @@ import math
 from abc import abstractmethod
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
-from typing import Annotated, ClassVar, TypeVar
+from typing import Annotated, TypeVar
 
 from pydantic import AfterValidator, Field
 
@@ -64,7 +64,6 @@ class RestoreParameters(InstallationParameters):
 class RestoreResults:
     """The results that every restore has. An engine may add fields."""
 
-    may_grow: ClassVar[bool] = True
     node: str
     """The member that stages the data, and is the leader afterwards."""
     restored_wall_s: float | None = None

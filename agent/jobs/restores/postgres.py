@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
-from typing import ClassVar, cast
+from typing import cast
 
 from actions.base import ActionError, Guard
 from actions.postgres import external_directories, install, replaced_data
@@ -46,7 +46,6 @@ class Parameters(SourceParameters, InstallationParameters):
 class Results(RestoreResults):
     """The results of a Postgres restore. `source` is set once the repository has been read."""
 
-    may_grow: ClassVar[bool] = True
     source: Source | None = None
     staged_s: float | None = None
     is_stage_only: bool = False

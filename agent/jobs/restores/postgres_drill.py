@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Annotated, ClassVar
+from typing import Annotated
 
 from actions.base import ActionError
 from actions.disk_space import OutOfSpace, require_space
@@ -39,7 +39,6 @@ DATABASES = "SELECT datname FROM pg_database WHERE datallowconn AND datconnlimit
 class Results:
     """The settings of the drill, and its measurements, which are None until they have been made."""
 
-    may_grow: ClassVar[bool] = True
     rto_objective_s: float
     rpo_objective_s: float
     node: str

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Annotated, ClassVar
+from typing import Annotated
 
 from pydantic import Field
 
@@ -42,7 +42,6 @@ class DumpParameters(SourceParameters):
 class Results:
     """The results of a dump. `node` stages the copy and holds the file; the other fields are set once the file is complete."""
 
-    may_grow: ClassVar[bool] = True
     node: str
     repo: int | None = None
     backup: str = ""

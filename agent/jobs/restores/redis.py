@@ -6,7 +6,6 @@ import shlex
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import ClassVar
 
 from actions.base import ActionError
 from actions.disk_space import RESERVE_BYTES, require_space
@@ -38,7 +37,6 @@ from agent.toolkit.time_text import format_time, parse_time
 class Results(RestoreResults):
     """The results of a Redis restore. `repo` and `snapshot` are set once the repositories have been read."""
 
-    may_grow: ClassVar[bool] = True
     repo: int | None = None
     snapshot: Snapshot | None = None
 

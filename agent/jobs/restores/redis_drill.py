@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
-from typing import ClassVar
 
 from actions.disk_space import OutOfSpace
 from actions.memory import OutOfMemory
@@ -27,7 +26,6 @@ from agent.toolkit.text import pluralise, size_text
 class Results:
     """The settings of the drill, and its measurements, which are None until they have been made."""
 
-    may_grow: ClassVar[bool] = True
     rto_objective_s: float
     rpo_objective_s: float
     node: str

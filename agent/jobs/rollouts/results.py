@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import ClassVar
 
 from agent.policies.canary import Comparison, Counts, Margins
 from agent.policies.rollout import StepRules
@@ -16,7 +15,6 @@ from agent.toolkit.units import format_elapsed
 class StepResult:
     """The result of one step. `counts` is None if nothing was counted."""
 
-    may_grow: ClassVar[bool] = True
     percent: int
     has_passed: bool
     counts: Comparison | None
@@ -26,7 +24,6 @@ class StepResult:
 class RolloutResults:
     """The settings at the start, and the results of the steps so far. `serial` identifies the traffic record that the plan was based on."""
 
-    may_grow: ClassVar[bool] = True
     new: str
     old: str
     serial: int

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import PurePosixPath
-from typing import ClassVar
 
 from agent.setup import etcd_server
 from agent.setup.compose.interpolation import escape
@@ -35,7 +34,6 @@ _PROXY_HEALTHCHECK = (
 class Adoption:
     """What was learnt from the running server. It is stored, because that server no longer exists once the group has started."""
 
-    may_grow: ClassVar[bool] = True
     service: str
     superuser: str
     port: int

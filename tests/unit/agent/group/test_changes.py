@@ -17,8 +17,8 @@ from agent.decision.lease import (
     vote_key,
 )
 from agent.decision.transaction import Entry
-from agent.decision.view import Replica, ServiceState, ServiceView
-from agent.group.changes import decision_inputs, has_changes, urgent_heartbeat_fields
+from agent.decision.view import MemberView, Replica, ServiceState, ServiceView, Storage
+from agent.group.changes import VOLATILE_FIELDS, decision_inputs, has_changes, urgent_heartbeat_fields
 from tests.unit.agent.coordination.test_reading import GROUP, INTENT, MEMBER, NOW, heartbeat, lease, read
 from tests.unit.agent.node_harness import first_record, stored_heartbeat
 
@@ -94,3 +94,13 @@ def test_every_change_except_an_advancing_lsn_is_published_at_once() -> None:
     assert urgent_heartbeat_fields(STANDBY) == urgent_heartbeat_fields(replace(STANDBY, position=Position(2, 300)))
     for change in ({"state": ServiceState.DOWN}, {"receiving": True}, {"stopped_for_epoch": 3}, {"position": Position(3, 100)}):
         assert urgent_heartbeat_fields(STANDBY) != urgent_heartbeat_fields(replace(STANDBY, **change)), change  # type: ignore[arg-type]  # of several fields
+
+
+def test_only_volatile_fields_wait_for_the_next_decision_and_heartbeat() -> None:
+    assert {*ServiceView.__slots__, *MemberView.__slots__} >= VOLATILE_FIELDS
+    busy = replace(STANDBY, replay_lag_bytes=7, last_write_wall_s=1.0, storage=Storage(1, 2), warning="3 s behind")
+    for compared in (decision_inputs, urgent_heartbeat_fields):
+        assert compared(STANDBY) == compared(busy) != compared(replace(busy, is_append_only=True))
+    key = member_key(GROUP, "pg2")
+    assert not _has_changes({key: Entry(_third_heartbeat(highest_sequence=9, replay_lag_bytes=7, storage=Storage(1, 2)), 31)})
+    assert _has_changes({key: Entry(_third_heartbeat(is_append_only=True), 31)})

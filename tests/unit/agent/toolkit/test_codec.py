@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.toolkit.codec import CodecError, dumps, from_json, loads, to_json
+from agent.toolkit.codec import CodecError, dumps, from_json, loads, loads_strictly, to_json
 
 
 class Colour(StrEnum):
@@ -143,8 +143,6 @@ def test_missing_field_gets_its_default() -> None:
         (Size, True, "$: True is not one of 1"),
         (Point, [], "$: [] is not a valid Point"),
         (Point, {"y": 1}, "$.x: Point requires this field"),
-        (Point, {"x": 1, "z": 1}, "$.z: Point has no such field"),
-        (Point, {"x": 1, "class": "Point"}, "$.class: Point has no such field"),
         (Circle, {"name": "c", "centre": {"x": 1}}, "$.class: None is not a subclass of Circle"),
         (Circle, {"class": "Circle", "name": "c", "centre": {"x": "1"}}, "$.centre.x: '1' is not an integer"),
         (Shape, {"class": "Square", "name": "s"}, "$.class: 'Square' is not a subclass of Shape"),
@@ -196,3 +194,13 @@ def test_output_is_compact_unless_an_indent_is_given() -> None:
     assert json.loads(dumps(Point(1), indent=1)) == {"x": 1, "y": 0.5}
     assert b"\n" in dumps(Point(1), indent=1)
     assert b"\n" not in dumps(Point(1))
+
+
+@pytest.mark.parametrize("key", ["z", "class"])
+def test_unknown_key_is_ignored_unless_the_reading_is_strict(key: str) -> None:
+    kind = dict[str, tuple[Point, ...]]
+    text = dumps({"line": [{"x": 1}, {"x": 2, key: 1}]})
+    assert loads(kind, text) == loads_strictly(kind, b'{"line": [{"x": 1}, {"x": 2}]}') == {"line": (Point(1), Point(2))}
+    with pytest.raises(CodecError) as error:
+        loads_strictly(kind, text)
+    assert str(error.value) == f"$.line[1].{key}: unknown key"

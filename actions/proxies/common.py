@@ -253,22 +253,6 @@ async def request_deadline(label: str, timeout_s: float) -> AsyncIterator[None]:
         raise ActionError(f"{label} is unreachable: {reason_of(error)}") from None
 
 
-async def poll_with_timeout(poll: Callable[[], Awaitable[T]], is_done: Callable[[T], bool], timeout_s: float, interval_s: float) -> T:
-    """Poll until the result satisfies `is_done` or `timeout_s` has passed, and return the last result.
-
-    The timeout applies only between polls, because cancelling a poll may close its connection.
-    """
-    timed_out = asyncio.Event()
-    timer = asyncio.get_running_loop().call_later(timeout_s, timed_out.set)
-    try:
-        while not is_done(result := await poll()) and not timed_out.is_set():
-            with suppress(TimeoutError):
-                await asyncio.wait_for(timed_out.wait(), interval_s)
-    finally:
-        timer.cancel()
-    return result
-
-
 async def read_all(reads: Iterable[Awaitable[EndpointState]]) -> EndpointState:
     """Read the route from several servers concurrently, and combine the results into one state.
 

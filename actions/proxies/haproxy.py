@@ -18,8 +18,9 @@ from pydantic import BaseModel, Field
 
 from actions.base import ActionError, Guard
 from actions.endpoint import EndpointState, Leader, LeaderEndpoint
-from actions.proxies.common import poll_with_timeout, read_all, request_deadline, split_socket, update_all
+from actions.proxies.common import read_all, request_deadline, split_socket, update_all
 from actions.proxies.options import EndpointOptions, Identifier, Socket
+from agent.toolkit.polling import Polling
 from agent.toolkit.text import as_suffix, clean
 
 RESPONSE_LIMIT_BYTES = 1 << 20
@@ -30,7 +31,6 @@ _SERVING = (1, 2)
 """The srv_op_state of a server that gets clients: in its slow start, or running."""
 FIRST_CHECK_WAIT_S = 5.0
 """With HAProxy's defaults, a health check begins within 2 s and times out after another 2 s."""
-POLL_S = 0.1
 
 
 class Others(StrEnum):
@@ -137,7 +137,7 @@ class HAProxyEndpoint(LeaderEndpoint[HAProxyOptions]):
             state = self._evaluate(socket, await read_servers(socket, self._options.backend), server)
             if not state.is_current:
                 raise ActionError(f"{state.sentence} even after the update")
-        await poll_with_timeout(lambda: self._is_checked(socket, server), bool, FIRST_CHECK_WAIT_S, POLL_S)
+        await Polling(FIRST_CHECK_WAIT_S).until(lambda: self._is_checked(socket, server))
 
     async def _is_checked(self, socket: str, name: str) -> bool:
         """Return whether the server's state is certain. One that has left maintenance gets clients at once, as `UP 1/3`, until a check."""

@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import asyncio
 import shutil
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from enum import StrEnum
 from hashlib import sha256
 from ipaddress import ip_address
@@ -34,7 +34,6 @@ from actions.proxies.common import (
     MarkedFile,
     UpdateMark,
     check_epoch,
-    poll_with_timeout,
     port_of,
     request_deadline,
     split_socket,
@@ -42,6 +41,7 @@ from actions.proxies.common import (
 from actions.proxies.options import Command, EndpointOptions, Port
 from agent.toolkit.hosts import with_port
 from agent.toolkit.option_types import AbsolutePath
+from agent.toolkit.polling import Polling
 from agent.toolkit.text import clean
 from agent.toolkit.threads import in_thread
 
@@ -161,7 +161,9 @@ class NginxEndpoint(LeaderEndpoint[NginxOptions]):
 
     async def update(self, leader: Leader, guard: Guard) -> None:
         previous_text, _ = await self._file.read()
-        reports = await self._poll_until(lambda reports: len(reports) < 2)
+        async for _ in Polling(self._options.timeout, POLL_S):
+            if len(reports := await self._read_reports()) < 2:
+                break
         for listen, report in reports.items():
             check_epoch(leader, report.mark, f"the upstream that nginx reports at {listen}")
         if self._is_loaded(leader, reports) and previous_text == self._file_text(leader, *reports):
@@ -172,10 +174,12 @@ class NginxEndpoint(LeaderEndpoint[NginxOptions]):
         await self._file.update(leader, self._body(leader, free[0]), guard)
         guard.permit()
         await self._reload(previous_text, self._file_text(leader, free[0]), is_running=bool(reports))
-        reports = await self._poll_until(lambda reports: free[0] in reports and self._is_loaded(leader, reports))
-        if free[0] not in reports or not self._is_loaded(leader, reports):
-            timeout_message = f"nginx did not load {self._options.path} within {self._options.timeout:g} s (see its error log)"
-            raise ActionError(f"{timeout_message}; {self._describe(reports)}")
+        async for _ in Polling(self._options.timeout, POLL_S):
+            reports = await self._read_reports()
+            if free[0] in reports and self._is_loaded(leader, reports):
+                return
+        timeout_message = f"nginx did not load {self._options.path} within {self._options.timeout:g} s (see its error log)"
+        raise ActionError(f"{timeout_message}; {self._describe(reports)}")
 
     async def verify_access(self, candidate: Leader) -> None:
         """Only a reload could prove that a reload is permitted, so its program merely has to exist."""
@@ -222,10 +226,6 @@ class NginxEndpoint(LeaderEndpoint[NginxOptions]):
         if (await self._file.read())[0] == text:
             await AtomicFile(self._options.path, self._options.timeout).write(previous_text)
         raise ActionError(f"{exit_error(label, result)}; nginx keeps its previous configuration, and {self._options.path} was restored")
-
-    async def _poll_until(self, condition: Callable[[Reports], bool]) -> Reports:
-        """Poll nginx until its reports satisfy `condition` or `timeout` has passed, and return the last reports."""
-        return await poll_with_timeout(self._read_reports, condition, self._options.timeout, POLL_S)
 
     def _is_loaded(self, leader: Leader, reports: Reports) -> bool:
         """Return whether all workers that accept clients use this leader's upstream."""

@@ -28,15 +28,15 @@ from pydantic import BaseModel
 
 from actions.base import ActionError, Guard
 from actions.endpoint import EndpointState, Leader, PausableEndpoint
-from actions.proxies.common import MarkedFile, poll_with_timeout, port_of, read_all, resolve_host, update_all
+from actions.proxies.common import MarkedFile, port_of, read_all, resolve_host, update_all
 from actions.proxies.pgbouncer_options import PgBouncerOptions
 from agent.toolkit.errors import CoordinationError
 from agent.toolkit.hosts import with_port
+from agent.toolkit.polling import Polling
 
 if TYPE_CHECKING:
     from actions.proxies.pgbouncer_console import Console
 
-POLL_S = 0.1
 SHARED_REMEDY = "Give each process an address of its own, and list these in `consoles`"
 
 
@@ -157,7 +157,7 @@ class PgBouncerEndpoint(PausableEndpoint[PgBouncerOptions]):
             async def has_drained() -> bool:
                 return not any([(await self._read_targets(console, leader)).lingering for console in processes.consoles])
 
-            await poll_with_timeout(has_drained, bool, self._options.patience, POLL_S)
+            await Polling(self._options.patience).until(has_drained)
             for console in processes.consoles:
                 targets = await self._read_targets(console, leader)
                 if targets.lingering:

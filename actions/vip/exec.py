@@ -16,6 +16,7 @@ from actions.vip.external import ExternalVip
 from actions.vip.interfaces import Interface, assignments_of
 from actions.vip.netlink import kernel_errors
 from actions.vip.options import ExecVipOptions
+from agent.toolkit.polling import Polling
 
 EXIT_ASSIGNED = 0
 EXIT_NOT_ASSIGNED = 1
@@ -83,10 +84,7 @@ class ExecVip(ExternalVip):
     async def assign_address(self) -> None:
         """Give a quick `up` the time to finish before `on_elected` runs."""
         self._is_held = True
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(WAIT_FOR_UP_S):
-                while not any(self._local_addresses()):  # noqa: ASYNC110 - there is no event to wait for
-                    await asyncio.sleep(POLL_S)
+        await Polling(WAIT_FOR_UP_S, POLL_S).until(lambda: any(self._local_addresses()))
 
     async def renew(self, lifetime: Lifetime) -> bool:
         """Renew quorate's local address, and restore it if it has expired. That must not depend on the provider."""

@@ -6,13 +6,12 @@ last value and restores an address that the watchdog removes, so it needs a seco
 
 from __future__ import annotations
 
-import asyncio
-
 from actions.base import ActionError, ActionTimeout
 from actions.proxies.common import AtomicFile
 from actions.vip.address import NetlinkVip, Vip
 from actions.vip.external import ExternalVip
 from actions.vip.options import KeepalivedVipOptions
+from agent.toolkit.polling import Polling
 
 FILE_TIMEOUT_S = 0.5
 """Short, because the file is in memory (/run), and lease renewals wait while it is read."""
@@ -67,10 +66,7 @@ class KeepalivedVip(ExternalVip):
 
     async def _wait_for_address(self, *, is_assigned: bool, timeout_s: float) -> bool:
         """Return whether the address reaches the expected state within `timeout_s`."""
-        try:
-            async with asyncio.timeout(timeout_s):
-                while await self._netlink.is_present() is not is_assigned:  # noqa: ASYNC110 - there is no event to wait for
-                    await asyncio.sleep(POLL_S)
-        except TimeoutError:
-            return False
-        return True
+        async for _ in Polling(timeout_s, POLL_S):
+            if await self._netlink.is_present() is is_assigned:
+                return True
+        return False

@@ -15,7 +15,6 @@ from agent.toolkit.option_types import Duration
 
 Weights = Mapping[str, int]
 """The percentage of each side."""
-POLL_S = 0.1
 HEADER = "# Written by quorate. To change the weights, use: quorate traffic\n"
 
 

@@ -14,12 +14,11 @@ from pydantic import BaseModel, Field, TypeAdapter, ValidationError, model_valid
 
 from actions.base import ActionError
 from actions.command import exit_error, inherited_environment, run_command
-from actions.proxies.common import AtomicFile, poll_with_timeout
+from actions.proxies.common import AtomicFile
 from actions.proxies.nginx import DEFAULT_RELOAD, ListenAddress, Settings, UpstreamName, query_listener
 from actions.proxies.options import Command
 from actions.weights.base import (
     HEADER,
-    POLL_S,
     ProxyState,
     Reading,
     WeightedProxy,
@@ -30,6 +29,7 @@ from actions.weights.base import (
 )
 from actions.weights.nginx_log import FORMAT, AccessLog
 from agent.toolkit.option_types import AbsolutePath
+from agent.toolkit.polling import Polling
 
 ServerAddress = Annotated[str, Field(pattern=r"^([A-Za-z0-9_.-]+|\[[0-9A-Fa-f:.]+\]):[0-9]{1,5}$|^unix:/[A-Za-z0-9_./-]+$")]
 _REPORT = TypeAdapter(tuple[dict[str, int], str])
@@ -103,11 +103,10 @@ class NginxWeights(WeightedProxy[NginxWeightOptions]):
         ):  # each reload leaves workers behind, so one that has no effect is not repeated
             await self._reload(previous_text)
             self._reloaded_for = text
-        if (
-            await poll_with_timeout(self._read_report, lambda current: current == expected_report, options.timeout, POLL_S)
-            != expected_report
-        ):
-            raise ActionError(f"nginx has not loaded {options.path}. Check that its http block includes the file, and see its error log")
+        async for _ in Polling(options.timeout):
+            if await self._read_report() == expected_report:
+                return
+        raise ActionError(f"nginx has not loaded {options.path}. Check that its http block includes the file, and see its error log")
 
     async def counters(self, slow_s: float | None) -> Reading:
         if self._log is None:

@@ -13,13 +13,14 @@ from urllib.parse import quote
 from pydantic import BaseModel, Field, TypeAdapter
 
 from actions.base import ActionError
-from actions.proxies.common import AtomicFile, poll_with_timeout
+from actions.proxies.common import AtomicFile
 from actions.proxies.options import BaseUrl
 from actions.proxies.traefik import YamlPath
 from actions.proxies.traefik_api import Element, Service, TraefikApi
-from actions.weights.base import HEADER, POLL_S, ProxyState, Reading, WeightedProxy, WeightOptions, Weights, percentages, read_managed_file
+from actions.weights.base import HEADER, ProxyState, Reading, WeightedProxy, WeightOptions, Weights, percentages, read_managed_file
 from actions.weights.traefik_metrics import parse_counters
 from agent.toolkit.option_types import AbsolutePath
+from agent.toolkit.polling import Polling
 from agent.toolkit.security.tls_options import TlsOptions
 from agent.toolkit.threads import in_thread
 
@@ -130,9 +131,11 @@ class TraefikWeights(WeightedProxy[TraefikWeightOptions]):
         text = f"{HEADER}{json.dumps({'http': {'services': {options.service: {'weighted': weighted}}}}, indent=2)}\n"
         if await read_managed_file(self._file) != text:
             await self._file.write(text)
-        if await poll_with_timeout(self._weights, lambda current: current == weights, options.timeout, POLL_S) != weights:
-            message = f"Traefik has not loaded {options.path} within {options.timeout:g} s"
-            raise ActionError(f"{message}. Check that its file provider watches this directory, and see its log")
+        async for _ in Polling(options.timeout):
+            if await self._weights() == weights:
+                return
+        message = f"Traefik has not loaded {options.path} within {options.timeout:g} s"
+        raise ActionError(f"{message}. Check that its file provider watches this directory, and see its log")
 
     async def counters(self, slow_s: float | None) -> Reading:
         url = self._options.metrics or f"{self._options.api}/metrics"

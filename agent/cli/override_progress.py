@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import signal
 import sys
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -22,6 +21,7 @@ from agent.reporting.status import GroupStatus, MemberStatus, OrderStatus
 from agent.reporting.verdict import error_line
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.instant import has_passed
+from agent.toolkit.polling import Polling
 
 ORDER_CLOSE_TIMEOUT_S = ORDER_TIMEOUT_S + 2 * ABANDON_AFTER_S
 """The agents close a failover or recovery order within this time."""
@@ -139,14 +139,14 @@ class OrderWatch:
     def _withdraw(self) -> bool:
         """Withdraw the order, and return whether it is known to be closed. A withdrawal can be repeated, and any agent can carry it out."""
         echo_stderr(f"{self._label}withdrawing the order")
-        deadline = self._clock.now().after(WITHDRAW_TIMEOUT_S)
-        while self._order.outcome is None and not has_passed(deadline, self._clock.now()):
+        for _ in Polling(WITHDRAW_TIMEOUT_S, POLL_S):
             try:
                 self._order = self._client.post(f"{self._path}/withdraw", {"who": operator_name()}, is_repeatable=True).parsed(OrderStatus)
             except (NoAgentReachable, Refused) as error:
                 self._show(str(error))
-            time.sleep(POLL_S)
-        return self._order.outcome is not None
+            if self._order.outcome is not None:
+                return True
+        return False
 
     def _is_promotion_over(self, status: GroupStatus) -> bool:
         """Return whether the promotion has a final result. That includes a new primary that runs but rejects or blocks writes."""
@@ -186,8 +186,10 @@ class OrderWatch:
 
         If `timeout_s` is None, keep waiting for as long as an agent responds.
         """
-        deadline = self._clock.now().after(timeout_s or REQUEST_TIMEOUT_S)
-        while not self._is_interrupted() and not has_passed(deadline, self._clock.now()):
+        polling = Polling(timeout_s or REQUEST_TIMEOUT_S, POLL_S)
+        for _ in polling:
+            if self._is_interrupted():
+                break
             try:
                 self._status = self._client.read(GroupStatus, f"/api/v1/groups/{self._group}")
                 if condition(self._status):
@@ -195,10 +197,9 @@ class OrderWatch:
                 if not is_quiet:
                     self._show_progress(self._status)
                 if timeout_s is None:
-                    deadline = self._clock.now().after(REQUEST_TIMEOUT_S)
+                    polling.extend()
             except (NoAgentReachable, Refused) as error:
                 self._show(str(error))
-            time.sleep(POLL_S)
         return False
 
     def _show_progress(self, status: GroupStatus) -> None:

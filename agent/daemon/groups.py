@@ -43,7 +43,8 @@ from agent.routing.vip_builder import build_vips
 from agent.routing.vips import Vips
 from agent.toolkit.errors import WatchdogError
 from agent.toolkit.files import StorageError
-from agent.toolkit.instant import Instant, has_passed, remaining_s
+from agent.toolkit.instant import Instant, remaining_s
+from agent.toolkit.polling import Polling
 from agent.toolkit.resolver import is_address
 from agent.toolkit.system.machine import boot_id, machine_id
 
@@ -218,8 +219,8 @@ class Groups:
         clock = loop.context.clock
         if inherited_deadline is None:
             return
-        limit = inherited_deadline.earlier(clock.now().after(FIRST_RENEWAL_TIMEOUT_S))
-        while not has_passed(limit, clock.now()):
+        timeout_s = min(FIRST_RENEWAL_TIMEOUT_S, remaining_s(inherited_deadline, clock.now()))
+        async for _ in Polling(timeout_s, FIRST_RENEWAL_POLL_S, clock):
             is_writing = any(flight.command.resource is Resource.LEASE for flight in runtime_state.in_flight.values())
             if runtime_state.fences.armed_deadline != inherited_deadline and not is_writing:
                 if runtime_state.held_lease is not None:
@@ -229,7 +230,6 @@ class Groups:
                         margin_s=round(remaining_s(inherited_deadline, clock.now()), 2),
                     )
                 return
-            await asyncio.sleep(FIRST_RENEWAL_POLL_S)
 
     async def _drop_interrupted(self, interrupted: tuple[JournalEntry, ...]) -> None:
         """Close the journal entries of the commands that a previous agent process left unfinished.

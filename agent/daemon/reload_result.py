@@ -14,13 +14,13 @@ from pydantic_core import to_json
 
 from agent.toolkit.errors import QuorateError
 from agent.toolkit.files import StorageError, is_locked, replace_file
+from agent.toolkit.polling import Polling
 from agent.toolkit.threads import in_thread
 
 FILE_NAME = "reload.json"
 WRITE_TIMEOUT_S = 2.0
 WAIT_TIMEOUT_S = 75.0
 """How long to wait for the result. It is longer than the agent may take to read its file, and shorter than systemd's reload timeout."""
-POLL_S = 0.1
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,8 +49,7 @@ async def request_reload(state_dir: Path, now_wall_s: float) -> ReloadResult | N
     """
     previous = _read_result(state_dir)
     _signal_agent(state_dir / "agent.lock")
-    for _ in range(round(WAIT_TIMEOUT_S / POLL_S)):
-        await asyncio.sleep(POLL_S)
+    async for _ in Polling(WAIT_TIMEOUT_S):
         result = _read_result(state_dir)
         if result is not None and result != previous and result.began_wall_s >= now_wall_s:
             return result

@@ -5,7 +5,6 @@ SIGTERM only ends the agent, so that a restart disturbs nothing. The agent's sys
 
 from __future__ import annotations
 
-import asyncio
 import signal
 from collections.abc import Mapping
 from enum import Enum
@@ -13,6 +12,7 @@ from typing import TYPE_CHECKING
 
 import structlog
 
+from agent.toolkit.polling import Polling
 from agent.toolkit.system import sd_notify
 
 if TYPE_CHECKING:
@@ -41,12 +41,11 @@ async def shut_down(groups: Mapping[str, GroupLoop], scope: Scope) -> None:
     for name, loop in affected.items():
         log.info("shutdown.started", group=name, sentence=f"leaving {name} because the {scope.name.lower()} is about to stop")
         loop.begin_shutdown()
-    for _ in range(round(TIMEOUT_S / POLL_S)):
+    async for _ in Polling(TIMEOUT_S, POLL_S):
         affected = {name: loop for name, loop in affected.items() if not loop.has_shut_down and loop.task_error is None}
         if not affected:
             return
         sd_notify.notify(f"EXTEND_TIMEOUT_USEC={SYSTEMD_EXTENSION_S * 1_000_000}")
-        await asyncio.sleep(POLL_S)
     log.error("shutdown.timed_out", sentence=f"gave up stopping {', '.join(affected)} after {TIMEOUT_S:g} s")
 
 

@@ -11,6 +11,7 @@ import aiohttp
 from agent.reporting.status import GroupStatus, Role, StatusDocument, StatusUnreadable, from_json
 from agent.toolkit.clients.http_session import open_session
 from agent.toolkit.errors import QuorateError
+from agent.toolkit.polling import Polling
 
 POLL_S = 0.1
 REQUEST_TIMEOUT_S = 1.0
@@ -72,15 +73,12 @@ async def wait_until_streaming(api: Mapping[str, str], node: str, timeout_s: flo
 
 
 async def _poll(api: Mapping[str, str], timeout_s: float, evaluate: Callable[[GroupStatus], str | None]) -> str | None:
-    with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(timeout_s):
-            while True:
-                for address in api.values():
-                    status = await fetch_status(address)
-                    result = evaluate(status.groups[0]) if status is not None and status.groups else None
-                    if result is not None:
-                        return result
-                await asyncio.sleep(POLL_S)
+    async for _ in Polling(timeout_s, POLL_S):
+        for address in api.values():
+            status = await fetch_status(address)
+            result = evaluate(status.groups[0]) if status is not None and status.groups else None
+            if result is not None:
+                return result
     return None
 
 

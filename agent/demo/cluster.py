@@ -42,7 +42,7 @@ class Cluster:
         self._progress = progress
         self.directory = Path(tempfile.mkdtemp(prefix="quorate-demo-", dir=parent))
         self.directory.chmod(0o755)
-        self._preparing: asyncio.Task[None] | None = None
+        self._preparing: asyncio.Future[None] | None = None
         self._closing = False
         self.supervisor = Supervisor()
         self.servers: dict[str, PostgresServer] = {}

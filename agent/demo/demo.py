@@ -27,6 +27,7 @@ from agent.demo.timeline import Step, StepEvent, Timeline, follow_events
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import QuorateError, UsageError
 from agent.toolkit.extras import install_command
+from agent.toolkit.polling import Polling
 from agent.toolkit.text import without_controls
 from agent.toolkit.waiting import cancel_and_wait
 
@@ -145,11 +146,8 @@ async def _run(cluster: Cluster, *, watch: bool, output: str) -> DemoResult:
 
 async def _fail_over(cluster: Cluster, leader: str, writer: Writer, timeline: Timeline) -> DemoResult:
     print_progress("… a client inserts a row every 20 ms")
-    deadline_s = writer.now_s() + FAILOVER_TIMEOUT_S
-    while not writer.ledger.acknowledged:
-        if writer.now_s() > deadline_s:
-            raise DemoFailed("the client could not write any row before the primary was killed")
-        await asyncio.sleep(0.02)
+    if not await Polling(FAILOVER_TIMEOUT_S).until(lambda: bool(writer.ledger.acknowledged)):
+        raise DemoFailed("the client could not write any row before the primary was killed")
     await asyncio.sleep(WARM_UP_S)
     rows_before_kill = len(writer.ledger.acknowledged)
     first_s = min(writer.ledger.acknowledged.values())
@@ -179,14 +177,12 @@ async def _fail_over(cluster: Cluster, leader: str, writer: Writer, timeline: Ti
 
 async def _wait_for_first_write(writer: Writer, timeline: Timeline) -> None:
     """Wait for the first row that the new primary acknowledges, which ends the outage, and add it to the timeline."""
-    deadline_s = writer.now_s() + FAILOVER_TIMEOUT_S
     promoted_s = timeline.steps[Step.ELECTED].at_s if Step.ELECTED in timeline.steps else timeline.killed_s
-    while writer.now_s() < deadline_s:
+    async for _ in Polling(FAILOVER_TIMEOUT_S, 0.02):
         later = [at_s for at_s in writer.ledger.acknowledged.values() if at_s > promoted_s]
         if later:
             timeline.add(StepEvent(Step.FIRST_WRITE, "client", min(later), "first write acknowledged by the new primary"))
             return
-        await asyncio.sleep(0.02)
     raise DemoFailed("the client could not write again after the promotion")
 
 

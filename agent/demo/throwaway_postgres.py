@@ -20,7 +20,6 @@ import signal
 import socket
 import subprocess
 import tempfile
-import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
@@ -28,9 +27,8 @@ from typing import Any
 from actions.instance_process import all_pids, is_exiting
 from actions.ownership import set_path_owner
 from actions.postgres.passwords import scram_verifier
-from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import QuorateError
-from agent.toolkit.instant import has_passed
+from agent.toolkit.polling import Polling
 from agent.toolkit.system.capabilities import CAP_CHOWN, CAP_DAC_OVERRIDE, is_effective
 from agent.toolkit.system.program import credentials_of_user
 from agent.watchdog.process_access import NoProcessAccess, inspect, require_access
@@ -211,11 +209,8 @@ def _runs_in(pid: int, directory: Path) -> bool:
 
 def wait_until(condition: Callable[[], object], description: str, timeout_s: float = 15.0) -> None:
     """Poll until `condition` is true. Raises PostgresFailed, with `description` in its message, after the timeout."""
-    deadline = SystemClock().now().after(timeout_s)
-    while not condition():
-        if has_passed(deadline, SystemClock().now()):
-            raise PostgresFailed(f"timed out after {timeout_s:g} s waiting until {description}")
-        time.sleep(0.02)
+    if not any(condition() for _ in Polling(timeout_s, 0.02)):
+        raise PostgresFailed(f"timed out after {timeout_s:g} s waiting until {description}")
 
 
 class PostgresServer:
@@ -329,12 +324,11 @@ class PostgresServer:
 
         Its shared memory remains until the next start or `close`.
         """
-        deadline = SystemClock().now().after(10)
-        while self.processes():
-            if has_passed(deadline, SystemClock().now()):
-                raise PostgresFailed(f"processes in {self.data_dir} are still running after SIGKILL")
+        for _ in Polling(10, 0.005):
+            if not self.processes():
+                return
             self.signal_all(signal.SIGKILL)
-            time.sleep(0.005)
+        raise PostgresFailed(f"processes in {self.data_dir} are still running after SIGKILL")
 
     def signal_all(self, signum: signal.Signals) -> None:
         """Send a signal to all of the server's processes, the postmaster first."""

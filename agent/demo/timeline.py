@@ -15,6 +15,7 @@ from enum import StrEnum
 import aiohttp
 
 from agent.toolkit.clients.http_session import open_session
+from agent.toolkit.polling import Polling
 
 
 class Step(StrEnum):
@@ -56,7 +57,6 @@ class Timeline:
     killed_s: float = float("inf")
     steps: dict[Step, StepEvent] = field(default_factory=dict)
     on_step: Callable[[StepEvent], None] = lambda _event: None
-    changed: asyncio.Event = field(default_factory=asyncio.Event)
 
     def add(self, step_event: StepEvent) -> None:
         """Record the event, unless it occurred before the primary was killed or its step has already been recorded."""
@@ -64,7 +64,6 @@ class Timeline:
             return
         self.steps[step_event.step] = step_event
         self.on_step(step_event)
-        self.changed.set()
 
     def at_ms(self, step: Step) -> float:
         """Return the milliseconds from the kill to this step."""
@@ -72,12 +71,7 @@ class Timeline:
 
     async def wait_for(self, step: Step, timeout_s: float) -> bool:
         """Wait for the step, and return whether it happened before the timeout."""
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(timeout_s):
-                while step not in self.steps:
-                    self.changed.clear()
-                    await self.changed.wait()
-        return step in self.steps
+        return await Polling(timeout_s, 0.02).until(lambda: step in self.steps)
 
 
 def parse_step_event(node: str, line: bytes) -> StepEvent | None:

@@ -24,6 +24,7 @@ from agent.reporting.job_status import JobOutcome
 from agent.toolkit.codec import CodecError, from_json, to_json
 from agent.toolkit.errors import CoordinationError, QuorateError
 from agent.toolkit.instant import Instant, holder_elapsed_s, observer_elapsed_s
+from agent.toolkit.polling import Polling
 from agent.toolkit.security.masking import mask
 from agent.toolkit.system.program import SUPERVISOR
 from agent.toolkit.text import clean
@@ -92,17 +93,21 @@ class Execution:
         self.job = replace(self.job, sentence=sentence, report=tuple(mask(line)[:300] for line in report[:MAX_REPORT_LINES]))
 
     async def ensure_owner(self) -> None:
-        await self._poll(lambda: not self._is_stopping and not self._reason_to_stop() and self._since_write_s() < rules.OWNERSHIP_VALID_S)
+        await Polling(None, POLL_S).until(
+            lambda: not self._is_stopping and not self._reason_to_stop() and self._since_write_s() < rules.OWNERSHIP_VALID_S
+        )
 
     async def save(self) -> None:
         previous = self._stored
         self._wakeup.set()
-        await self._poll(lambda: self._stored is not previous and self._stored is not None and self._stored.results == self.job.results)
+        await Polling(None, POLL_S).until(
+            lambda: self._stored is not previous and self._stored is not None and self._stored.results == self.job.results
+        )
 
     async def wait_for_confirmation(self, question: str) -> str:
         if not self.job.confirmed_by:
             self.job = replace(self.job, question=clean(question, rules.MAX_MESSAGE_LENGTH))
-            await self._poll(lambda: bool(self.job.confirmed_by))
+            await Polling(None, POLL_S).until(lambda: bool(self.job.confirmed_by))
             self.job = replace(self.job, question="")
         self.event(f"confirmed by {self.job.confirmed_by}")
         return self.job.confirmed_by
@@ -113,7 +118,7 @@ class Execution:
     async def wait_until(self, condition: Callable[[], bool], description: str) -> None:
         if not condition():
             self.progress(f"waiting for {description}")
-            await self._poll(condition)
+            await Polling(None, POLL_S).until(condition)
 
     async def before_start(self) -> None:
         """Wait for ownership before a program starts, unless the step is being cancelled and runs the program to clean up."""
@@ -123,10 +128,6 @@ class Execution:
     async def after_start(self, pid: int) -> None:
         if not self._is_stopping:
             await self._workspace.adopt(pid)
-
-    async def _poll(self, condition: Callable[[], bool]) -> None:
-        while not condition():  # noqa: ASYNC110 - conditions have no events; the step's limit bounds the wait
-            await asyncio.sleep(POLL_S)
 
     # -------------------------------------------------------------- methods for the runner
 

@@ -19,6 +19,7 @@ from agent.reporting.group_status import is_streaming
 from agent.reporting.inventories import REPORT_PERIODS, inventories
 from agent.reporting.status import GroupStatus
 from agent.toolkit.background_poller import POLL_INTERVAL_S
+from agent.toolkit.polling import Polling
 from agent.toolkit.units import format_elapsed
 
 POLL_S = 0.1
@@ -152,13 +153,11 @@ class RestartSteps(JobKind[P, R]):
             return
         context.progress("comparing the users and settings of the members")
         await asyncio.sleep(REPORT_PERIODS * self.host.configuration.groups[self.subject].lease.renew)
-        differences: list[str] = []
-        for _ in range(round(COMPARE_TIMEOUT_S / POLL_S)):
+        async for _ in Polling(COMPARE_TIMEOUT_S):
             members = self._inventories()
             streaming = [name for name in names if name == self.host.node or is_streaming(self._group(), name)]
             if not (differences := list(unshared_changes(self.host.node, changes, streaming, members))):
                 return
-            await asyncio.sleep(POLL_S)
         raise JobFailed(
             f"{self.host.node} is still the primary, because a switchover would discard changes made to it at run time:"
             f" {'; '.join(differences[:MAX_LISTED])}. {KEEP_ADVICE}"
@@ -192,19 +191,17 @@ class RestartSteps(JobKind[P, R]):
         """Wait for the condition. Fail if this member's service keeps failing to start."""
         failing_polls = 0
         state = "the group has not been evaluated yet"
-        try:
-            async with asyncio.timeout(WAIT_TIMEOUT_S):
-                while (group := self.host.group(self.subject)) is None or not condition(group):
-                    for member in () if group is None else (entry for entry in group.members if entry.name == self.host.node):
-                        state = member.last_error or member.problem or f"it is in the state {member.state.value}"
-                        failing_polls += member.state is ServiceState.DOWN and bool(member.last_error)
-                    if failing_polls * POLL_S >= START_FAILURE_S:
-                        raise JobFailed(f"the service on {self.host.node} does not start: {state}")
-                    state = state if group is None or describe is None else describe(group)
-                    context.progress(state)
-                    await asyncio.sleep(POLL_S)
-        except TimeoutError:
-            raise JobUndecided(f"timed out after {format_elapsed(WAIT_TIMEOUT_S)}: {state}. See: quorate status {self.subject}") from None
+        async for _ in Polling(WAIT_TIMEOUT_S, POLL_S):
+            if (group := self.host.group(self.subject)) is not None and condition(group):
+                return
+            for member in () if group is None else (entry for entry in group.members if entry.name == self.host.node):
+                state = member.last_error or member.problem or f"it is in the state {member.state.value}"
+                failing_polls += member.state is ServiceState.DOWN and bool(member.last_error)
+            if failing_polls * POLL_S >= START_FAILURE_S:
+                raise JobFailed(f"the service on {self.host.node} does not start: {state}")
+            state = state if group is None or describe is None else describe(group)
+            context.progress(state)
+        raise JobUndecided(f"timed out after {format_elapsed(WAIT_TIMEOUT_S)}: {state}. See: quorate status {self.subject}")
 
     def _group(self) -> GroupStatus:
         group = self.host.group(self.subject)

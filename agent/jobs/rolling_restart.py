@@ -18,10 +18,11 @@ from agent.decision.view import IntentKind, Inventory
 from agent.engines.contract import SupportsSettings
 from agent.jobs.contract import JobContext, JobFailed, JobRefused, Plan
 from agent.jobs.record import Placement, Step
-from agent.jobs.restart import AGENT_WAIT_S, POLL_S, STEP_TIMEOUT_S, RestartResults, RestartSteps, SharedParameters
+from agent.jobs.restart import AGENT_WAIT_S, STEP_TIMEOUT_S, RestartResults, RestartSteps, SharedParameters
 from agent.reporting.group_status import has_primary, is_streaming
 from agent.reporting.inventories import REPORT_PERIODS, restart_reason
 from agent.reporting.status import GroupStatus
+from agent.toolkit.polling import Polling
 from agent.toolkit.waiting import shielded
 
 VERIFY_TIMEOUT_S = 45.0
@@ -187,14 +188,13 @@ class RollingRestart(RestartSteps[RollingRestartParameters, RollingRestartResult
     async def verify(self, context: Context) -> None:
         await asyncio.sleep(max(0, self._edit_delay_s - MAX_PLAN_DELAY_S))
         await self.await_candidate(context)
-        for _ in range(round(VERIFY_TIMEOUT_S / POLL_S)):
+        async for _ in Polling(VERIFY_TIMEOUT_S):
             if not (remaining := "; ".join(self._remaining())):
                 restarted = ", ".join(context.results.restarted)
                 context.conclude(
                     f"restarted {restarted}; the primary is {self._group().leader}" if restarted else "no member needs a restart"
                 )
                 return
-            await asyncio.sleep(POLL_S)
         raise JobFailed(f"the planned restarts are done, but {remaining}. Run the command again")
 
     def _remaining(self) -> Iterator[str]:

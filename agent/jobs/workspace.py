@@ -17,6 +17,7 @@ import structlog
 
 from agent.toolkit.codec import CodecError, dumps, loads
 from agent.toolkit.files import make_private_dir, replace_file
+from agent.toolkit.polling import Polling
 from agent.toolkit.system.processes import ProcessIdentity, current_process, has_exited, process_identity
 from agent.toolkit.threads import in_thread
 
@@ -25,7 +26,7 @@ log = structlog.get_logger()
 NICENESS = 10
 """The nice value of a job's processes. Linux also derives their I/O priority from it."""
 CLOSE_TIMEOUT_S = 30.0
-DELETE_ATTEMPTS = 5
+DELETE_TIMEOUT_S = 5.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,11 +99,10 @@ class Workspace:
         """Stop the workspace and delete its directories, after the job has ended."""
         await self.stop()
         for directory in map(Path, self._leftovers.directories):
-            for _ in range(DELETE_ATTEMPTS):  # a killed process may still be writing
+            async for _ in Polling(DELETE_TIMEOUT_S, 1.0):  # a killed process may still be writing
                 await in_thread(shutil.rmtree, directory, ignore_errors=True)
                 if not await in_thread(os.path.lexists, directory):
                     break
-                await asyncio.sleep(1)
             else:
                 log.warning("job.cleanup_failed", job=self._path.stem, reason=f"cannot delete {directory}. Delete it manually")
         with contextlib.suppress(OSError):

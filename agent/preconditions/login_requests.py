@@ -15,6 +15,7 @@ from agent.decision.sites import with_all_heartbeats
 from agent.decision.view import MemberView, View
 from agent.engines.contract import LoginResults
 from agent.preconditions.definition import Context, MemberTest
+from agent.toolkit.polling import Polling
 from agent.toolkit.waiting import cancel_and_wait, discard_error
 
 POLL_S = 0.05
@@ -44,8 +45,7 @@ class LoginRequests:
             self._request = context.clock.nonce()
             self._publish()
             try:
-                for _ in range(round(ANSWER_TIMEOUT_S / POLL_S)):
-                    await asyncio.sleep(POLL_S)
+                async for _ in Polling(ANSWER_TIMEOUT_S, POLL_S):
                     results, is_complete = self._results(context.view)
                     if is_complete:
                         break

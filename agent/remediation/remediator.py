@@ -61,6 +61,7 @@ from agent.reporting.status import RemediationsStatus
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, QuorateError
 from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.polling import Polling
 from agent.toolkit.repeated_warning import RepeatedWarning
 from agent.toolkit.restarting import start_loop
 from agent.toolkit.waiting import cancel_and_wait
@@ -70,7 +71,7 @@ POLL_INTERVAL_S = 2.0
 """Interval between evaluations while a run is open."""
 TIMEOUT_S = 5.0
 RETRY_DELAY_S = 1.0
-MAX_WRITE_ATTEMPTS = 60
+WRITE_RETRY_TIMEOUT_S = 60.0
 """Attempts to record a step's outcome. If all fail, the next evaluation records the outcome as unknown."""
 
 log = structlog.get_logger()
@@ -425,11 +426,9 @@ class Remediator:
         self._record_event(
             EventKind.REMEDIATION_STEP, run_key, f"{message} (alert {run.alert})", run, step=run.next_step + 1, why=reason, took_s=took_s
         )
-        for _ in range(MAX_WRITE_ATTEMPTS):
-            with contextlib.suppress(CoordinationError):
-                await self._write(run_key, _after_step(run, message), stored.index)
-                return
-            await asyncio.sleep(RETRY_DELAY_S)
+        with contextlib.suppress(CoordinationError):
+            polling = Polling(WRITE_RETRY_TIMEOUT_S, RETRY_DELAY_S)
+            await polling.retry(lambda: self._write(run_key, _after_step(run, message), stored.index), CoordinationError)
 
     async def _end_run(self, run_key: RunKey, stored: IndexedRun, verdict: Verdict, sentence: str, *, is_fixed: bool) -> None:
         run = stored.run

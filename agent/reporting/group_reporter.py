@@ -58,6 +58,7 @@ from agent.reporting.write_availability import WriteAvailability
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import QuorateError
 from agent.toolkit.instant import NANOSECONDS, Instant, observer_elapsed_s
+from agent.toolkit.polling import Polling
 
 COMMAND_EVENT_KINDS: Mapping[type[Command], EventKind] = {
     BootstrapGroup: EventKind.LEASE_TAKEN,
@@ -77,7 +78,7 @@ COMMAND_EVENT_KINDS: Mapping[type[Command], EventKind] = {
     FenceRemotely: EventKind.SERVICE_FENCED_REMOTELY,
 }
 """The commands whose success is an event. Renewals, setting changes and bootstrap confirmations are routine."""
-HISTORY_ATTEMPTS = 30
+HISTORY_RETRY_TIMEOUT_S = 60.0
 HISTORY_RETRY_S = 0.5
 """The retries outlast a Consul election, which follows a failover if the old leader's host also ran the Consul leader."""
 MIN_RECORDED_OUTAGE_S = 1.0
@@ -419,14 +420,10 @@ class GroupReporter:
 
     async def _write_history(self, epoch: int, write: Callable[[], Awaitable[None]]) -> None:
         """Write to the history, with retries. The writes are idempotent, so one whose outcome is unknown can be repeated."""
-        for attempts_left in reversed(range(HISTORY_ATTEMPTS)):
-            try:
-                return await write()
-            except QuorateError as error:
-                if not attempts_left:
-                    self._note(EventKind.COMMAND_FAILED, f"could not write the history of epoch {epoch}: {error}", self._clock.now())
-            await asyncio.sleep(HISTORY_RETRY_S)
-        return None
+        try:
+            await Polling(HISTORY_RETRY_TIMEOUT_S, HISTORY_RETRY_S).retry(write, QuorateError)
+        except QuorateError as error:
+            self._note(EventKind.COMMAND_FAILED, f"could not write the history of epoch {epoch}: {error}", self._clock.now())
 
     def _note(self, kind: EventKind, sentence: str, now: Instant, epoch: int | None = None, *, is_warning: bool = False) -> None:
         view = self._view

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
 import os
 import shutil
 from collections.abc import Callable, Collection, Mapping
@@ -19,7 +17,6 @@ from actions.postgres.misplaced_data import is_cluster, refuse_nearby_cluster
 from agent.configuration.engine_section import postgres_of
 from agent.configuration.model import Configuration, Group
 from agent.configuration.sections.instances import Postgres
-from agent.coordination.coordinator import Coordinator
 from agent.coordination.values import ConsentValue, decode
 from agent.daemon.wiring import open_coordinator
 from agent.decision.lease import bootstrap_key, group_prefix, lease_key
@@ -30,6 +27,7 @@ from agent.setup import postgres_roles
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import CoordinationError, QuorateError, UsageError
 from agent.toolkit.files import sync_directory
+from agent.toolkit.polling import Polling
 from agent.toolkit.system.mounts import missing_mount
 from agent.toolkit.threads import in_thread
 from agent.watchdog.process import kill_tree
@@ -117,26 +115,17 @@ async def poll_coordinator(
 ) -> str:
     """Return the result of `find_obstacle` for the group's keys. Retry for up to TIMEOUT_S while it raises CoordinationError."""
     coordinator = await open_coordinator(configuration, SystemClock())
+    last_error = ""
     try:
-        return await _poll(coordinator, group, find_obstacle, report)
+        async for _ in Polling(TIMEOUT_S, POLL_INTERVAL_S):
+            try:
+                return find_obstacle((await coordinator.read(group_prefix(group), REQUEST_TIMEOUT_S)).entries)
+            except CoordinationError as error:
+                if str(error) != last_error:
+                    last_error = str(error)
+                    report(f"waiting: {last_error}")
     finally:
         await coordinator.close()
-
-
-async def _poll(
-    coordinator: Coordinator, group: str, find_obstacle: Callable[[Mapping[str, Entry]], str], report: Callable[[str], None]
-) -> str:
-    last_error = ""
-    with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(TIMEOUT_S):
-            while True:
-                try:
-                    return find_obstacle((await coordinator.read(group_prefix(group), REQUEST_TIMEOUT_S)).entries)
-                except CoordinationError as error:
-                    if str(error) != last_error:
-                        last_error = str(error)
-                        report(f"waiting: {last_error}")
-                await asyncio.sleep(POLL_INTERVAL_S)
     raise CoordinationError(f"no database was created within {TIMEOUT_S} s: {last_error}")
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -18,11 +17,12 @@ from agent.setup.atomic_files import write_atomically
 from agent.setup.detect_postgres import QUERY_TIMEOUT_S, ServerUnavailable
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.hosts import as_network
+from agent.toolkit.polling import Polling
 from agent.toolkit.security.secrets import read_secret
 
 BEGIN = "# quorate init: begin"
 END = "# quorate init: end"
-LOGIN_ATTEMPTS = 4
+LOGIN_WAIT_S = 1.5
 LOGIN_RETRY_S = 0.5
 """Postgres reloads pg_hba.conf asynchronously."""
 PRIVILEGES: Mapping[str, tuple[LiteralString, tuple[LiteralString, ...]]] = {
@@ -142,10 +142,9 @@ def verify_logins(connection: psycopg.Connection, roles: Iterable[Role]) -> None
     addresses = [address.strip() for address in setting.split(",")]
     host = "127.0.0.1" if {"*", "0.0.0.0", "localhost", "127.0.0.1", ""} & set(addresses) else addresses[0]  # noqa: S104 - only compared
     for role in roles:
-        for _ in range(LOGIN_ATTEMPTS):
+        for _ in Polling(LOGIN_WAIT_S, LOGIN_RETRY_S):
             if not (error := _login_error(role, host, connection.info)):
                 break
-            time.sleep(LOGIN_RETRY_S)
         else:
             raise ServerUnavailable(f"role {role.user} exists, but cannot log in ({error}). Correct that, and run this command again")
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
@@ -10,6 +9,7 @@ from actions.base import ActionError
 from actions.postgres.pgbackrest import Repository, Stanza
 from actions.postgres.stanza_owner import OWNER_TIMEOUT_S, Claim, last_write_wall_s, other_owner, write_claim
 from agent.toolkit.clock import SystemClock
+from agent.toolkit.polling import Polling
 from agent.toolkit.time_text import format_time
 
 POLL_S = 5.0
@@ -69,10 +69,8 @@ class Takeover:
         if wait_s > 0:
             last = format_time(int(written_wall_s))
             self._report(f"the stanza was last written at {last}; waiting {wait_s:.0f} s to see whether its group is still running")
-        while wait_s > 0:
-            await asyncio.sleep(min(POLL_S, wait_s))
-            wait_s -= POLL_S
-            await self._require_silence()
+            async for _ in Polling(wait_s, POLL_S):
+                await self._require_silence()
 
     async def _require_silence(self) -> None:
         for repository, written_wall_s in self._watched:

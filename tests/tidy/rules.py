@@ -15,7 +15,7 @@ from tests.tidy.code import Module
 MAX_FUNCTION_LINES = 60
 MAX_MODULE_LINES = 800
 
-MAY_READ_CLOCKS = ("agent/toolkit/clock.py", "agent/watchdog/", "agent/simulation/")
+MAY_READ_CLOCKS = ("agent/toolkit/clock.py", "agent/toolkit/polling.py", "agent/watchdog/", "agent/simulation/")
 CLOCK_READERS = re.compile(
     r"time\.(time|monotonic|perf_counter|process_time|thread_time|clock_gettime)(_ns)?"
     r"|(datetime\.)?datetime\.(now|utcnow|today)|(datetime\.)?date\.today"
@@ -63,7 +63,7 @@ def public_docstrings(module: Module) -> Iterator[str]:
 
 
 def no_clocks(module: Module) -> Iterator[str]:
-    """Only agent/toolkit/clock.py, the watchdog and the simulator use clocks or randomness. A check may use time.monotonic."""
+    """Only the modules of MAY_READ_CLOCKS use clocks or randomness. A check may use time.monotonic."""
     if module.path.startswith(MAY_READ_CLOCKS):
         return
     imported = code.import_origins(module)

@@ -6,7 +6,6 @@
 from __future__ import annotations
 
 import json
-import time
 from collections.abc import Iterator
 from typing import Annotated
 
@@ -19,7 +18,8 @@ from agent.reporting.gate_status import health_text
 from agent.reporting.status import GateStatus
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import UsageError
-from agent.toolkit.instant import observer_elapsed_s, remaining_s
+from agent.toolkit.instant import observer_elapsed_s
+from agent.toolkit.polling import Polling
 from agent.toolkit.units import format_elapsed, parse_duration_s
 
 POLL_S = 1.0
@@ -81,16 +81,15 @@ def _wait_until_open(client: ApiClient, name: str, wait_s: float) -> GateStatus:
     """Poll until the gate opens or the timeout expires, and print one line per change. Raises NoAgentReachable if the last poll failed."""
     clock = SystemClock()
     started_at = printed_at = clock.now()
-    deadline = started_at.after(wait_s)
     states: dict[str, str] = {}
-    while True:
+    for is_last in Polling(wait_s, POLL_S):
         try:
             status = _read_gate(client, name)
-            if status.is_open or remaining_s(deadline, clock.now()) <= 0:
-                return status
+            if status.is_open or is_last:
+                break
             lines = [*_changes(status, states)]
         except NoAgentReachable as error:
-            if remaining_s(deadline, clock.now()) <= 0:
+            if is_last:
                 raise
             lines = [] if states.get(GATE_KEY) == UNREACHABLE else [str(error)]
             states[GATE_KEY] = UNREACHABLE
@@ -100,7 +99,7 @@ def _wait_until_open(client: ApiClient, name: str, wait_s: float) -> GateStatus:
         for line in lines:
             printed_at = now
             echo_stderr(f"{format_elapsed(observer_elapsed_s(started_at, now)):>6}  {line}")
-        time.sleep(max(0.0, min(POLL_S, remaining_s(deadline, now))))
+    return status
 
 
 def _changes(status: GateStatus, states: dict[str, str]) -> Iterator[str]:

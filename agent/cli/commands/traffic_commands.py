@@ -16,9 +16,8 @@ from agent.cli.options import ClientOptions, Output, client_command, echo, echo_
 from agent.cli.views.traffic_view import traffic_lines
 from agent.configuration.sections.traffic import validate_rollout_steps
 from agent.reporting.traffic_status import CONFIRM_TIMEOUT_S, SETTLE_S, TrafficStatus, WeightsAccepted
-from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import UsageError
-from agent.toolkit.instant import has_passed
+from agent.toolkit.polling import Polling
 from agent.toolkit.units import parse_duration_s
 
 POLL_S = 0.2
@@ -165,14 +164,12 @@ def _parse_weights(options: list[str]) -> dict[str, int]:
 
 def _await_proxies(client: ApiClient, name: str, serial: int) -> tuple[TrafficStatus, list[str]]:
     """Wait for the proxies to confirm the change. Return the last status, and the nodes whose proxies have not confirmed it."""
-    clock = SystemClock()
-    deadline = clock.now().after(CONFIRM_TIMEOUT_S)
-    while True:
+    for _ in Polling(CONFIRM_TIMEOUT_S, POLL_S):
         status = client.read(TrafficStatus, _path(name))
         waiting = [proxy.node for proxy in status.proxies if min(proxy.serial, status.serial) < serial or proxy.problem]
-        if not waiting or has_passed(deadline, clock.now()):
-            return status, waiting
-        time.sleep(POLL_S)
+        if not waiting:
+            break
+    return status, waiting
 
 
 def _show(statuses: TrafficStatus | list[TrafficStatus], output: Output) -> None:

@@ -22,7 +22,8 @@ from typing import TypeVar
 import agent
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import WatchdogError
-from agent.toolkit.instant import Instant, observer_elapsed_s, remaining_s
+from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.polling import Polling
 from agent.toolkit.system.capabilities import WATCHDOG_CAPABILITIES, inherited_by_children
 from agent.toolkit.system.machine import boot_id
 from agent.toolkit.threads import in_thread
@@ -93,13 +94,13 @@ class WatchdogClient:
         if self.alive:
             return
         self._reap()
-        deadline = self._clock.now().after(START_TIMEOUT_S)
+        polling = Polling(START_TIMEOUT_S if spawn or wait else 0, POLL_INTERVAL_S, self._clock)
         connection = self._try_connect()
         if connection is None and spawn:
             await in_thread(self._spawn_watchdog)
-        while connection is None and (spawn or wait) and remaining_s(deadline, self._clock.now()) > 0:
-            await asyncio.sleep(POLL_INTERVAL_S)
-            connection = self._try_connect()
+        async for _ in polling:
+            if connection := connection or self._try_connect():
+                break
         if connection is None:
             raise WatchdogError(f"cannot connect to a watchdog in {self._state_dir}{self._last_log_line() if spawn else ''}")
         self._attach(connection)

@@ -20,6 +20,7 @@ from agent.jobs.host import Host
 from agent.reporting.backup_status import BackupStatus
 from agent.reporting.job_status import JobsStatus
 from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.polling import Polling
 from agent.toolkit.restarting import keep_running
 from agent.toolkit.threads import in_thread
 from agent.toolkit.waiting import cancel_and_wait
@@ -173,10 +174,9 @@ class BackupCheck:
                 self._problem = problem or await self._write_problem(tool, written_at)
                 self._tested_repositories = repositories
                 delay_s = INSPECT_RETRY_S if problem else INSPECT_INTERVAL_S
-            for _ in range(round(delay_s / INSPECT_RETRY_S)):
-                await asyncio.sleep(INSPECT_RETRY_S)
-                if not self._tested_repositories and self._leaders_repositories():
-                    break
+            await asyncio.sleep(INSPECT_RETRY_S)
+            polling = Polling(delay_s - INSPECT_RETRY_S, INSPECT_RETRY_S)
+            await polling.until(lambda: not self._tested_repositories and bool(self._leaders_repositories()))
 
     def _leaders_repositories(self) -> list[int]:
         """Return the numbers of the repositories that the leader can read, unless this node is the leader."""

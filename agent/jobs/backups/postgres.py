@@ -18,6 +18,7 @@ from agent.jobs.record import Placement, Step
 from agent.jobs.restores.postgres_staging import history_of
 from agent.reporting.group_status import is_streaming
 from agent.toolkit.instant import observer_elapsed_s
+from agent.toolkit.polling import Polling
 from agent.toolkit.text import size_text
 from agent.toolkit.time_text import format_time
 from agent.toolkit.units import format_elapsed
@@ -28,7 +29,7 @@ STALL_TIMEOUT_S = 3600.0
 A backup begins with a checkpoint, which may be spread over many minutes.
 """
 LEADER_WAIT_S = 300.0
-LOCKED_ATTEMPTS = 20
+LOCKED_TIMEOUT_S = 60.0
 LOCKED_DELAY_S = 3.0
 FAILOVER_DETECTION_S = 2.0
 RETENTION_HOLD_S = 7 * 24 * 3600.0
@@ -220,17 +221,16 @@ class PostgresBackup(JobKind[BackupParameters, BackupResults]):
 
         try:
             async with stall_timeout:
-                for attempts_left in reversed(range(LOCKED_ATTEMPTS)):
+                async for is_last in Polling(LOCKED_TIMEOUT_S, LOCKED_DELAY_S):
                     context.progress(f"{text}: waiting for a checkpoint")
                     try:
                         return await stanza.back_up(
                             number, backup_type, from_standby=from_standby, on_progress=on_progress, should_expire=expires
                         )
                     except Locked as error:
-                        if not attempts_left:
+                        if is_last:
                             raise
                         context.progress(f"{text}: {error}")
-                        await asyncio.sleep(LOCKED_DELAY_S)
         except TimeoutError:
             raise ActionError(f"pgBackRest made no progress for {format_elapsed(STALL_TIMEOUT_S)} and was killed") from None
         finally:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 from dataclasses import dataclass
 from typing import Any
@@ -21,6 +20,7 @@ from agent.jobs.host import Host
 from agent.jobs.record import Placement, Step
 from agent.jobs.restores.redis_staging import require_backups
 from agent.reporting.group_status import has_primary, is_streaming
+from agent.toolkit.polling import Polling
 from agent.toolkit.text import pluralise, size_text
 from agent.toolkit.threads import in_thread
 from agent.toolkit.time_text import format_time
@@ -130,16 +130,14 @@ async def _update_index(restic: Restic, number: int, context: JobContext[Any]) -
 
 async def _wait_until_current(host: Host, restic: Restic, context: JobContext[Any]) -> None:
     """Wait until this member is the primary or its link is up, because a failover or a full synchronisation may be under way."""
-    try:
-        async with asyncio.timeout(WAIT_S):
-            while not host.groups.is_primary_here(restic.group):
-                with contextlib.suppress(ActionError):
-                    if (await local_info(restic.instance)).get("master_link_status") == "up":
-                        return
-                context.progress(f"waiting for {host.node} to replicate")
-                await asyncio.sleep(POLL_S)
-    except TimeoutError:
-        raise JobFailed(f"{host.node} is not replicating, so its data may be old. See: quorate status {restic.group}") from None
+    async for _ in Polling(WAIT_S, POLL_S):
+        if host.groups.is_primary_here(restic.group):
+            return
+        with contextlib.suppress(ActionError):
+            if (await local_info(restic.instance)).get("master_link_status") == "up":
+                return
+        context.progress(f"waiting for {host.node} to replicate")
+    raise JobFailed(f"{host.node} is not replicating, so its data may be old. See: quorate status {restic.group}")
 
 
 async def _prune(restic: Restic, number: int, snapshots: tuple[Snapshot, ...], context: JobContext[Any]) -> None:

@@ -25,6 +25,7 @@ from agent.reporting.backup_status import BackupStatus, RepositoryStatus
 from agent.reporting.job_status import JobRequest
 from agent.toolkit.errors import CoordinationError
 from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.polling import Polling
 from agent.toolkit.repeated_warning import RepeatedWarning
 from agent.toolkit.waiting import wait_for_event
 
@@ -184,12 +185,11 @@ class Survey:
     async def _request_files(self, node: str, files: tuple[str, ...]) -> bool:
         request = self._request = FileRequest(self._host.clock.nonce(), node, files)
         self._changed.set()
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(SUPPLY_TIMEOUT_S):
-                while self._is_reachable(node):
-                    if (report := self._report_store.members.get(node)) is not None and report.answered == request.identity:
-                        return report.supplied > 0
-                    await asyncio.sleep(0.1)
+        async for _ in Polling(SUPPLY_TIMEOUT_S):
+            if not self._is_reachable(node):
+                break
+            if (report := self._report_store.members.get(node)) is not None and report.answered == request.identity:
+                return report.supplied > 0
         return False
 
     def _is_reachable(self, node: str) -> bool:

@@ -29,6 +29,7 @@ from agent.reporting.client_access import routing_problem, writes_problem
 from agent.reporting.job_status import JobOutcome
 from agent.reporting.status import GroupStatus, Role
 from agent.toolkit.errors import ConfigurationError, CoordinationError, CoordinationRefused
+from agent.toolkit.polling import Polling
 from agent.toolkit.threads import in_thread
 from agent.toolkit.waiting import cancel_and_wait
 from agent.watchdog.deadline import Target
@@ -41,7 +42,7 @@ REQUEST_TIMEOUT_S = 3.0
 INTERRUPT_TIMEOUT_S = 5.0
 GUARD_GRACE_S = 3.0
 """Under a write load, and after each switch of the WAL segment, the lag can exceed its limit for a moment."""
-READ_BACK_ATTEMPTS = 3
+READ_BACK_TIMEOUT_S = 10.0
 CLIENT = "client"
 
 Context = JobContext[Results]
@@ -172,10 +173,7 @@ class FailoverDrill(JobKind[Parameters, Results]):
         )
 
     async def _wait_for_guards(self, history: tuple[HistoryEntry, ...] | None) -> None:
-        for _ in range(round(GUARD_GRACE_S / POLL_S)):
-            if not guards.refusal(self._evaluate(history)[1]):
-                return
-            await asyncio.sleep(POLL_S)
+        await Polling(GUARD_GRACE_S, POLL_S).until(lambda: not guards.refusal(self._evaluate(history)[1]))
 
     # ------------------------------------------------------------------ steps
 
@@ -286,7 +284,7 @@ class FailoverDrill(JobKind[Parameters, Results]):
     async def _observe(self, context: Context, writer: Writer, leader: str) -> Observation:
         started_s = writer.now_s()
         longest_gap_s = max(1.0, 2 * writer.write_timeout_s)
-        while True:
+        async for _ in Polling(None, POLL_S):
             group = self.host.group(self.subject)
             now_s = writer.now_s()
             if group is None:
@@ -303,9 +301,9 @@ class FailoverDrill(JobKind[Parameters, Results]):
                 leader = group.leader
                 context.event(f"{leader} is the leader")
             if not (pending := verdict.waiting_for(observation, context.results.rto_objective_s)):
-                return observation
+                break
             context.progress(f"waiting for {pending}")
-            await asyncio.sleep(POLL_S)
+        return observation
 
     async def _switch_over(self, context: Context, leader: str, node: str | None) -> None:
         job = context.job
@@ -419,14 +417,7 @@ def _with_history(results: Results, history: tuple[HistoryEntry, ...], started_w
 
 async def _read_back(results: Results, writer: Writer) -> Results:
     """Count the lost writes, and delete the drill's remaining rows. May raise ActionError."""
-    for attempts_left in reversed(range(READ_BACK_ATTEMPTS)):
-        try:
-            missing = await writer.missing()
-            break
-        except ActionError:
-            if not attempts_left:
-                raise
-            await asyncio.sleep(1.0)
+    missing = await Polling(READ_BACK_TIMEOUT_S, 1.0).retry(writer.missing, ActionError)
     with contextlib.suppress(ActionError):  # the next drill also starts with a reset
         await writer.reset()
     if missing is None:

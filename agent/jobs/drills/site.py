@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from dataclasses import replace
 
 from pydantic import Field
@@ -19,6 +18,7 @@ from agent.reporting.orders import PlanStatus, plan_status
 from agent.reporting.site_switchover import switchover_plan
 from agent.reporting.status import GroupStatus
 from agent.toolkit.errors import UsageError
+from agent.toolkit.polling import Polling
 
 MOVE_TIMEOUT_S = 180.0
 """The time limit for a move. It is longer than the agents keep an order or a switchover request open."""
@@ -121,18 +121,16 @@ class SiteDrill(FailoverDrill):
     async def come_back(self, context: Context) -> None:
         writer, _, _ = self._client(context)
         home_site = _visit(context.results).home_site
-        end_s = writer.now_s() + RETURN_GUARDS_TIMEOUT_S
-        while True:
+        async for is_last in Polling(RETURN_GUARDS_TIMEOUT_S, POLL_S):
             await context.ensure_owner()
             group = self._group()
             conditions = guards.GuardOptions(move_refusal=self._plan_move(group, home_site).refusal)
             guard_results = guards.evaluate(self.host.status(), group, (), conditions)
             if not (refusal := guards.refusal([guard for guard in guard_results if guard.name in RETURN_GUARDS])):
                 break
-            if writer.now_s() >= end_s or self._site_of(group.leader) == home_site:
+            if is_last or self._site_of(group.leader) == home_site:
                 raise JobFailed(f"cannot move back to site {home_site}: {refusal}")
             context.progress(f"waiting: {refusal}")
-            await asyncio.sleep(POLL_S)
         context.local[RETURNED] = writer.now_s()
         await self._move(context, home_site)
 

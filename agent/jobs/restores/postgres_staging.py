@@ -23,11 +23,11 @@ from actions.postgres.stage import Stage, Supervision
 from agent.engines.postgres.backups import stanza_of
 from agent.jobs.contract import JobContext, JobRefused
 from agent.jobs.host import Host
+from agent.toolkit.polling import Polling
 from agent.toolkit.threads import in_thread
 from agent.toolkit.waiting import cancel_and_wait
 
 QUERY_TIMEOUT_S = 30.0
-POLL_S = 0.1
 LIST_INTERVAL_S = 5.0
 
 
@@ -67,12 +67,8 @@ async def wait_until_archived(stanza: Stanza, segment: str, timeout_s: float) ->
         # A segment is recycled only after it has been archived.
         return (wal / "archive_status" / f"{segment}.done").exists() or not (wal / segment).exists()
 
-    async def wait_for_archiver() -> None:
-        while not await in_thread(is_archived):  # noqa: ASYNC110 (another process changes it)
-            await asyncio.sleep(POLL_S)
-
     numbers = await stanza.repository_numbers()
-    tasks = [asyncio.ensure_future(wait_for_archiver())]
+    tasks: list[asyncio.Future[object]] = [asyncio.ensure_future(Polling(None).until(lambda: in_thread(is_archived)))]
     if len(numbers) > 1:
         tasks += [asyncio.ensure_future(_wait_for_repository(stanza, number, segment)) for number in numbers]
     try:

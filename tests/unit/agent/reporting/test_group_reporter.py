@@ -437,7 +437,7 @@ async def test_the_history_is_written_after_a_short_outage_of_the_coordinator(ha
 
 
 async def test_failure_to_write_the_history_is_an_event(harness: Harness, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("agent.reporting.group_reporter.HISTORY_RETRY_S", 0.0)
+    monkeypatch.setattr("agent.reporting.group_reporter.HISTORY_RETRY_TIMEOUT_S", 0.0)
     harness.stage.coordinator.outage_error = CoordinationError("nobody is there")
     takeover = take_lease()
     harness.iterate(OLD_LEASE, takeover)

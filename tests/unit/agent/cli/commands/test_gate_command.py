@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from agent.cli.commands import gate_command
 from agent.cli.commands.gate_command import gate_lines
 from tests.unit.agent.cli.conftest import Run
 from tests.unit.agent.reporting.samples import WALL_S, document, gate_closed
@@ -62,7 +61,7 @@ def scripted_sleep(actions: dict[int, Callable[[], None]]) -> Callable[[float], 
 
 def test_wait_returns_when_the_gate_opens(quorate: Run, gate_config: Path, fake_agent: FakeAgent, monkeypatch: pytest.MonkeyPatch) -> None:
     steps = {2: lambda: set_gate_state(fake_agent, "unknown"), 4: lambda: set_gate_state(fake_agent, "open")}
-    monkeypatch.setattr(gate_command.time, "sleep", scripted_sleep(steps))
+    monkeypatch.setattr("time.sleep", scripted_sleep(steps))
     result = quorate("gate", "ha", "--wait", "75m", "--config", gate_config, "--node", "pg1")
     assert (result.code, result.out.count("\n"), result.out.startswith("gate ha has been open")) == (0, 4, True)
     need = next(need for need in gate_closed().needs if need.blocks)

@@ -20,6 +20,7 @@ from actions.base import ActionError
 from actions.ownership import create_file, replace_file
 from actions.postgres.instance import PostgresInstance, parse_lsn, passfile_content
 from agent.toolkit.files import sync_directory
+from agent.toolkit.threads import lock_of
 
 SEAL = "standby.signal"
 RECOVERY_SIGNAL = "recovery.signal"
@@ -36,7 +37,6 @@ CHUNK_BYTES = 1 << 20
 SECTOR_BYTES = 512
 """The unit that a disk writes atomically."""
 
-_WRITE_LOCK = threading.Lock()
 _HISTORY_NAME = re.compile(r"^([0-9A-F]{8})\.history$")
 _SEGMENT_NAME = re.compile(r"^([0-9A-F]{8})[0-9A-F]{16}(\.partial)?$")
 _SETTING_LINE = re.compile(r"^\s*([A-Za-z_][A-Za-z0-9_.]*)(?:\s*=\s*|\s+)(.*)$")
@@ -49,7 +49,7 @@ _HISTORY_LINE = re.compile(r"^\s*(\d+)\s+([0-9A-Fa-f]+/[0-9A-Fa-f]+)")
 
 def write_durably(path: Path, content: bytes, owner_of: Path | None = None) -> None:
     """Replace `path` atomically and durably. The file gets mode 0600 and the owner of `owner_of`, or else of its directory."""
-    with _WRITE_LOCK:
+    with lock_of(path):
         replace_file(path, content, (owner_of or path.parent).stat(), 0o600)
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import shutil
-import threading
 from pathlib import Path
 
 from actions.base import ActionError
@@ -13,14 +12,13 @@ from actions.postgres.instance import PostgresInstance
 from actions.postgres.lifecycle import standby_settings
 from actions.postgres.stage import staged_bytes
 from actions.relocation import delete, is_same_file_system, move
+from agent.toolkit.threads import lock_of
 
 MOVED_MARKER = "handed-over"
 TABLESPACES_MESSAGE = (
     "a cluster with tablespaces cannot be restored in place, because the old and the new files would share their directories."
     " Use `quorate create --from-backup` on empty members"
 )
-_MOVE_LOCK = threading.Lock()
-"""A thread cannot be cancelled, so a repeated step has to wait for that of the earlier attempt."""
 
 
 def require_disk_space(instance: PostgresInstance, restored_bytes: int, *, is_staging_here: bool) -> None:
@@ -68,7 +66,7 @@ def move_to_staging(instance: PostgresInstance, staged: Path) -> Path:
 
 def prepare(instance: PostgresInstance, staged: Path) -> None:
     """Make the staged data a complete copy with this member's configuration. The member's server may still be running."""
-    with _MOVE_LOCK:
+    with lock_of(instance.data_dir):
         _prepare(instance, staged)
 
 
@@ -90,7 +88,7 @@ def has_pending_copy(instance: PostgresInstance) -> bool:
 
 def swap(instance: PostgresInstance) -> None:
     """Swap the prepared copy in for the member's data. The member's server must be down."""
-    with _MOVE_LOCK:
+    with lock_of(instance.data_dir):
         if has_pending_copy(instance):
             rejoin.swap(instance.data_dir)
         shutil.rmtree(rejoin.staging_directory(instance.data_dir), ignore_errors=True)

@@ -15,13 +15,17 @@ from pathlib import Path
 
 from actions.base import ActionError
 from actions.postgres.commands import run
-from actions.postgres.files import is_initialised, segment_suffix
+from actions.postgres.files import is_initialised, read_bytes, segment_suffix
 from actions.postgres.instance import PostgresInstance, parse_lsn
 from actions.postgres.minimum_settings import MINIMUM_SETTING_LABELS
 from actions.postgres.saved_files import is_rewind_unfinished
+from agent.toolkit.threads import in_thread
 from agent.watchdog.evidence import DbState, control_state
 
 CONTROLDATA_TIMEOUT_S = 10.0
+MAX_CACHED_OUTPUTS = 16
+_OUTPUTS: dict[tuple[Path | None, Path, bytes], str] = {}
+"""What pg_controldata printed for a content of pg_control, so that the polls of a stopped server run no program."""
 WAL_SETTINGS = ("wal_level", "wal_log_hints", "track_commit_timestamp")
 
 
@@ -70,12 +74,30 @@ class OfflineFacts:
 
 async def read_offline(instance: PostgresInstance) -> OfflineFacts:
     """Read the control data of an instance whose server is down. Raises ActionError."""
-    if not is_initialised(instance.data_dir) or is_rewind_unfinished(instance.data_dir):
+    data_dir = instance.data_dir
+    if (content := await in_thread(_control_file, data_dir)) is None:
         return OfflineFacts(ControlState.ABSENT)
-    result = await run(instance, "pg_controldata", "-D", str(instance.data_dir), timeout_s=CONTROLDATA_TIMEOUT_S)
-    if result.code != 0:
-        raise ActionError(f"pg_controldata failed: {result.error_line}")
-    return parse_controldata(result.output, instance.data_dir)
+    key = (instance.bin_dir, data_dir, content)
+    if (output := _OUTPUTS.get(key)) is None:
+        result = await run(instance, "pg_controldata", "-D", str(data_dir), timeout_s=CONTROLDATA_TIMEOUT_S)
+        if result.code != 0:
+            raise ActionError(f"pg_controldata failed: {result.error_line}")
+        output = result.output
+        if len(_OUTPUTS) >= MAX_CACHED_OUTPUTS:
+            _OUTPUTS.clear()
+        if content and content == await in_thread(_control_file, data_dir):
+            _OUTPUTS[key] = output
+    return await in_thread(parse_controldata, output, data_dir)
+
+
+def _control_file(data_dir: Path) -> bytes | None:
+    """Return the content of pg_control, or None if there is no cluster that can be started."""
+    if not is_initialised(data_dir) or is_rewind_unfinished(data_dir):
+        return None
+    try:
+        return read_bytes(data_dir / "global" / "pg_control")
+    except OSError:  # pg_controldata reports the reason
+        return b""
 
 
 async def read_setting(instance: PostgresInstance, name: str) -> str:

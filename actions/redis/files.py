@@ -14,7 +14,6 @@ import os
 import re
 import shutil
 import stat
-import threading
 from pathlib import Path
 from typing import NamedTuple
 
@@ -22,7 +21,9 @@ from actions.base import ActionError
 from actions.instance_process import Process
 from actions.ownership import replace_file
 from actions.redis.instance import NO_UPSTREAM
-from actions.redis.process import ROLE_FILE
+from actions.redis.process import ROLE_FILE, recorded_process
+from agent.toolkit.threads import lock_of
+from agent.watchdog.process import is_alive
 
 HISTORY_FILE = "quorate.history"
 SET_ASIDE_SUFFIX = ".before-quorate-promoted"
@@ -36,13 +37,6 @@ LEADER = "leader"
 STANDBY = "standby"
 REPLICAOF = frozenset({"replicaof", "slaveof"})
 MAX_FILE_BYTES = 1 << 22
-_SEAL_LOCK = threading.Lock()
-_ROLE_LOCK = threading.Lock()
-_HISTORY_LOCK = threading.Lock()
-"""Each file has one writer at a time, in order of arrival.
-
-A promotion and the status poll write from separate threads, and on a hung disk a thread outlives the action that timed out.
-"""
 
 
 class HistoryEntry(NamedTuple):
@@ -65,7 +59,7 @@ def is_sealed(config_file: Path) -> bool:
 
 def seal(config_file: Path) -> None:
     """Durably configure the server as a replica without an upstream. All other lines are kept."""
-    with _SEAL_LOCK:
+    with lock_of(config_file):
         previous = read(config_file)
         other_lines = [line for line in previous.splitlines() if _split_directive(line)[:1] not in [[name] for name in REPLICAOF]]
         text = "\n".join([*other_lines, f"replicaof {NO_UPSTREAM[0]} {NO_UPSTREAM[1]}", ""])
@@ -82,8 +76,16 @@ def _split_directive(line: str) -> list[str]:
 
 def record_role(data_dir: Path, role: str, process: Process) -> None:
     """Record the role that this exact process was given. The write is not durable, because the process does not survive a reboot."""
-    with _ROLE_LOCK:
+    with lock_of(data_dir / ROLE_FILE):
         replace(data_dir / ROLE_FILE, f"{role} {process.pid} {process.start_ticks}\n", durable=False)
+
+
+def record_replica(data_dir: Path, process: Process) -> None:
+    """Record, for the watchdog, the role of a replica that the agent did not start. The record of a promotion is never replaced."""
+    if recorded_process(data_dir) != process:
+        with lock_of(data_dir / ROLE_FILE), contextlib.suppress(OSError):
+            if recorded_process(data_dir) != process and is_alive(process):
+                record_role(data_dir, STANDBY, process)
 
 
 # ------------------------------------------------------------------ replication IDs and timelines
@@ -99,7 +101,7 @@ def read_history(data_dir: Path) -> tuple[HistoryEntry, ...]:
 
 def record_history_entry(data_dir: Path, entry: HistoryEntry) -> None:
     """Durably add a replication ID to the history."""
-    with _HISTORY_LOCK:
+    with lock_of(data_dir / HISTORY_FILE):
         others = [row for row in read_history(data_dir) if row.replication_id != entry.replication_id]
         replace(data_dir / HISTORY_FILE, json.dumps([*others, entry][-MAX_HISTORY_ENTRIES:]), durable=True)
 

@@ -128,7 +128,7 @@ class Service(Protocol):
     def data_dir(self) -> Path | None:
         """The working directory or cgroup (see `guarded_as`) that identifies the service's processes.
 
-        It is None if fencing does not kill the processes.
+        Its symbolic links are resolved at each poll. It is None if fencing does not kill the processes.
         """
         ...
 
@@ -147,7 +147,7 @@ class Service(Protocol):
         ...
 
     def main_pid(self) -> int | None:
-        """The pid of the main process, which the agent watches to detect a crash at once. None if the service is not running."""
+        """The pid of the main process at the last poll, or None. The agent watches it, to detect a crash at once."""
         ...
 
     async def start(self, guard: Guard) -> None:

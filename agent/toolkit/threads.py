@@ -15,6 +15,7 @@ import weakref
 from collections.abc import Callable
 from contextvars import ContextVar, copy_context
 from functools import partial
+from pathlib import Path
 from typing import Any, ParamSpec, TypeVar
 
 QUEUE_LIMIT = 64
@@ -24,6 +25,9 @@ MAX_ABANDONED_CALLS = 8
 
 P = ParamSpec("P")
 T = TypeVar("T")
+
+_PATH_LOCKS: weakref.WeakValueDictionary[Path, threading.RLock] = weakref.WeakValueDictionary()
+_PATH_LOCKS_LOCK = threading.Lock()
 
 OWNER: ContextVar[str] = ContextVar("owner", default="")
 """On whose behalf a task works, such as a group. The abandoned calls of one owner never delay another."""
@@ -43,6 +47,12 @@ def in_thread(function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) ->
     kind = (OWNER.get(), getattr(call.func, "__code__", call.func))
     pool.start(kind, partial(copy_context().run, call), future)
     return future
+
+
+def lock_of(path: Path) -> threading.RLock:
+    """Return the lock of a file or directory. A thread cannot be cancelled, so a retry has to wait for that of the earlier attempt."""
+    with _PATH_LOCKS_LOCK:
+        return _PATH_LOCKS.setdefault(path, threading.RLock())
 
 
 class JobTimeout(Exception):

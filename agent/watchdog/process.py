@@ -150,12 +150,6 @@ def is_killed_but_blocked(pid: int) -> bool:
     return states - {b"Z"} == {b"D"}
 
 
-def is_service_blocked(data_dir: str, uid: int) -> bool:
-    """Return whether the service has processes, and all of them are killed but blocked."""
-    pids = service_pids(data_dir, uid)
-    return bool(pids) and all(map(is_killed_but_blocked, pids))
-
-
 def _status_field(directory: str, name: bytes) -> bytes:
     return _read_proc(f"{directory}/status").partition(b"\n" + name + b":\t")[2].partition(b"\n")[0]
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import shutil
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AbstractAsyncContextManager
 from dataclasses import replace
@@ -54,6 +53,7 @@ from agent.toolkit.background_poller import BackgroundPoller
 from agent.toolkit.clock import Clock, SystemClock
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.threads import in_thread
+from agent.toolkit.waiting import cancel_and_wait
 from agent.watchdog.deadline import TargetKind
 from checks.base import RunLog
 from checks.network import ProbeFailed, Progress
@@ -96,7 +96,7 @@ class PostgresAdapter:
         """`clone` replaces the base backup of a member that has no data."""
         self._clone = clone
         self._instance = instance
-        self.data_dir = instance.data_dir
+        self.data_dir = instance.data_dir.resolve()
         self._upstreams = upstreams
         self._fence_budget_s = fence_budget_s
         self._session = PostgresSession(instance)
@@ -131,7 +131,11 @@ class PostgresAdapter:
     # ------------------------------------------------------------------ status
 
     async def read(self, timeout_s: float) -> ServiceView:
+        self._reader.backup_volume = self._meter.volume
         view = await self._reader.read(timeout_s)
+        if (files := self._reader.files) is not None:
+            self.data_dir = files.real_data_dir
+            view = replace(view, storage=self._meter.storage(files.free_bytes))
         self._current_upstream = view.upstream
         self._upkeep.observe(view)
         self._logical_slots.observe(view)
@@ -140,11 +144,11 @@ class PostgresAdapter:
         if view.state in (ServiceState.STARTING, ServiceState.UNKNOWN, ServiceState.HUNG):
             self._lockout_check.latest_problem()  # the settings may be why it does not respond
         gap = self._audit.gap(view)
-        stuck_reason = await self._stuck_start.reason(view, self._group_history() if view.state is ServiceState.STARTING else UNKNOWN_GROUP)
+        stuck_reason = self._stuck_start.reason(view, self._group_history() if view.state is ServiceState.STARTING else UNKNOWN_GROUP)
         archived_timeline = max(self._archived_timeline, self._backed_up_timeline)
         view = replace(view, restart_reason=view.restart_reason or stuck_reason, archived_timeline=archived_timeline)
         rebuild = None if self._rejoining is None else RebuildProgress(*self._rejoining.progress())
-        view = replace(view, storage=self._meter.storage(), rebuild=rebuild)
+        view = replace(view, rebuild=rebuild)
         has_unprotected_commits = view.has_unprotected_commits or self._commit_settings.has_unprotected_commits
         view = replace(view, logical_slots=self._logical_slots.state, has_unprotected_commits=has_unprotected_commits)
         commit_warning = self._commit_settings.warning if view.state in (ServiceState.PRIMARY, ServiceState.STANDBY) else ""
@@ -156,7 +160,7 @@ class PostgresAdapter:
         self._backed_up_timeline = newest_timeline or 0
 
     def main_pid(self) -> int | None:
-        return self._reader.main_pid()
+        return self._reader.server.main_pid()
 
     def crash_indicator_pid(self) -> int | None:
         return self._reader.backend_pid()
@@ -356,7 +360,7 @@ class PostgresAdapter:
     async def rejoin(self, leader: str, mode: RejoinMode, guard: Guard) -> None:
         await correct_modes(self._instance)
         args = self._instance, self._session, self._upstream(leader)
-        if self._clone is not None and mode is RejoinMode.COPY and not await in_thread(is_initialised, self.data_dir):
+        if self._clone is not None and mode is RejoinMode.COPY and not await in_thread(is_initialised, self._instance.data_dir):
             self._rejoining = self._clone(*args[1:])
         else:
             self._rejoining = Rewind(*args) if mode is RejoinMode.REWIND else Copy(*args, deletes_first=mode is RejoinMode.REPLACE)
@@ -377,7 +381,7 @@ class PostgresAdapter:
         self, sync_names: tuple[str, ...] | None, promotions: tuple[Promotion, ...], guard: Guard, *, may_start_alone: bool = False
     ) -> None:
         highest = max([self._archived_timeline, self._backed_up_timeline, *(promotion.timeline for promotion in promotions)])
-        if await in_thread(is_isolated, self.data_dir):
+        if await in_thread(is_isolated, self._instance.data_dir):
             highest = await self._latest_archived_timeline(highest)
         await create_member_slots(self._session, self._upstreams)
         if self._instance.keeps_logical_slots:
@@ -387,7 +391,7 @@ class PostgresAdapter:
         self._reader.effective_sync = None  # forget an earlier promotion's value: the same names may be set again, and take effect later
         promoted = await action.apply(guard)
         with contextlib.suppress(ActionError, OSError):  # a failure costs an absent member a base backup
-            await in_thread(restore_partial_segment, self.data_dir, promoted.timeline)
+            await in_thread(restore_partial_segment, self._instance.data_dir, promoted.timeline)
         if promoted.waited_from_start:  # whatever was acknowledged before this promotion is below its switch point
             self._reader.effective_sync = (sync_names or (), promoted.switch_lsn)
         with contextlib.suppress(ActionError, ProbeFailed):  # for the history, because the old primary may not have seen a recent change
@@ -401,7 +405,7 @@ class PostgresAdapter:
         with contextlib.suppress(ActionError, psycopg.Error, TimeoutError):
             async with asyncio.timeout(ARCHIVE_TIMEOUT_S):
                 if command := await configured_restore_command(self._instance, self._session):
-                    local_timeline = await in_thread(newest_timeline, self.data_dir)
+                    local_timeline = await in_thread(newest_timeline, self._instance.data_dir)
                     return await latest_timeline(self._instance, command, max(local_timeline, timeline))
         return timeline
 
@@ -428,6 +432,7 @@ class PostgresAdapter:
         await self._background_checks.close()
         await self._maintenance_check.close()
         await self._lockout_check.close()
+        await self._stuck_start.close()
         await self._audit.close()
         await self._meter.close()
         await self._upkeep.close()
@@ -465,20 +470,29 @@ class StuckStart:
         self._instance = instance
         self._clock = clock
         self._checked: Instant | None = None
+        self._check: asyncio.Task[None] | None = None
         self._reason = ""
 
-    async def reason(self, service: ServiceView, group: GroupHistory) -> str:
-        """Return why the server has to be restarted, or "". This reads the WAL at most once every STUCK_S."""
+    def reason(self, service: ServiceView, group: GroupHistory) -> str:
+        """Return why the server has to be restarted, or "". The WAL is read in the background, at most once every STUCK_S."""
         now = self._clock.now()
         if service.state is not ServiceState.STARTING:
+            if self._check is not None:
+                self._check.cancel()
             self._checked = None
             self._reason = ""
         elif self._checked is None:
             self._checked = now
-        elif observer_elapsed_s(self._checked, now) >= STUCK_S:
-            self._reason = await restart_reason(self._instance, group)
+        elif observer_elapsed_s(self._checked, now) >= STUCK_S and (self._check is None or self._check.done()):
+            self._check = asyncio.create_task(self._read_reason(group))
             self._checked = now
         return self._reason
+
+    async def _read_reason(self, group: GroupHistory) -> None:
+        self._reason = await restart_reason(self._instance, group)
+
+    async def close(self) -> None:
+        await cancel_and_wait(self._check)
 
 
 # ------------------------------------------------------------------ space for a base backup
@@ -489,33 +503,32 @@ MEBIBYTE = 1 << 20
 
 
 class StorageMeter:
-    """The size of the data is measured in the background. The free space costs one statvfs() and is always current."""
+    """The size of the data is measured in the background. The free space in `volume` comes from each poll."""
 
     def __init__(self, instance: PostgresInstance, clock: Clock) -> None:
         self._instance = instance
         self._poller = BackgroundPoller((self._measure,), clock)
-        self._measured: tuple[int, Path] | None = None
+        self._data_bytes: int | None = None
+        self.volume = instance.data_dir
 
-    def storage(self) -> Storage | None:
+    def storage(self, free_space: Mapping[Path, int]) -> Storage | None:
         """Return the data size and the free space, or None until the first measurement.
 
         Both values are rounded to the safe side, so that they seldom change.
         """
         self._poller.latest_problem()
-        if self._measured is not None:
-            data_bytes, directory = self._measured
-            with contextlib.suppress(OSError):
-                free_bytes = shutil.disk_usage(directory).free
-                return Storage(data_bytes + -data_bytes % MEBIBYTE, free_bytes - free_bytes % MEBIBYTE, rejoin.SPARE_BYTES)
-        return None
+        data_bytes = self._data_bytes
+        if data_bytes is None or (free_bytes := free_space.get(self.volume)) is None:
+            return None
+        return Storage(data_bytes + -data_bytes % MEBIBYTE, free_bytes - free_bytes % MEBIBYTE, rejoin.SPARE_BYTES)
 
     def data_bytes(self) -> int | None:
-        return None if self._measured is None else self._measured[0]
+        return self._data_bytes
 
     async def _measure(self) -> str:
         with contextlib.suppress(OSError):
-            directory = await in_thread(rejoin.backup_volume, self._instance.data_dir)
-            self._measured = await self._read_data_bytes(), directory
+            self.volume = await in_thread(rejoin.backup_volume, self._instance.data_dir)
+            self._data_bytes = await self._read_data_bytes()
         return ""
 
     async def _read_data_bytes(self) -> int:

@@ -3,45 +3,40 @@
 /proc shows whether the server is running, and the server itself reports its role. When it is stopped, pg_control and the history files give
 its position. A server that has responded before and no longer does is HUNG; one that has never responded is STARTING. If the agent cannot
 see the status (wrong password, no free connection), it is UNKNOWN, which never triggers an action. A primary whose WAL disk hangs still
-responds, and is reported as unhealthy.
+responds, and is reported as unhealthy. A standby whose files cannot be read in time is UNKNOWN, so outdated files never permit a promotion.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 
 import psycopg
 from pydantic import SecretStr
 
 from actions.base import ActionError
-from actions.instance_process import has_working_directory, is_any_runnable, is_exiting, oldest_age_s, parent_of
-from actions.postgres.files import AUTO_CONF, RECOVERY_SIGNAL, is_sealed, reachable_timeline, read_history
+from actions.instance_process import Process, is_any_runnable, parent_of
+from actions.postgres.files import RECOVERY_SIGNAL
 from actions.postgres.instance import PostgresInstance, Upstream, stream_name
 from actions.postgres.offline import ControlState, is_shut_down, read_offline
-from actions.postgres.process import is_stopping, was_started_by_agent
-from actions.postgres.saved_files import is_rewind_unfinished
-from actions.postgres.server_log import exit_cause
-from actions.postgres.settings import configured_target
+from actions.postgres.process import was_started_by_agent
 from agent.decision.lease import Position
 from agent.decision.replication.durability import is_bypassed
-from agent.decision.view import BLOCKED_COMMIT_S, Branch, RefusalCause, Replica, ServiceState, ServiceView
+from agent.decision.view import BLOCKED_COMMIT_S, RefusalCause, Replica, ServiceState, ServiceView
+from agent.engines.local_server import DiskPoll, DiskStalled, LocalServer, Processes
 from agent.engines.postgres.early_commits import EarlyCommits
+from agent.engines.postgres.server_files import ServerFiles, find_postmaster, read_files
 from agent.engines.postgres.streams import UNKNOWN, Streams
 from agent.toolkit.clock import Clock, SystemClock
 from agent.toolkit.instant import Instant, observer_elapsed_s
-from agent.toolkit.system.process_watch import process_start_time
 from agent.toolkit.text import size_text
-from agent.toolkit.threads import in_thread
-from agent.toolkit.waiting import cancel_and_wait, discard_error, wait_for_future
 from agent.watchdog.evidence import require_no_hidden_postgres
-from agent.watchdog.process import is_killed_but_blocked, is_service_blocked, service_pids
-from agent.watchdog.process_access import NoProcessAccess, require_access
+from agent.watchdog.process_access import NoProcessAccess
 from checks.base import RunLog
 from checks.network import INCONCLUSIVE, ProbeFailed, Progress, Reason
 from checks.postgres.client import Connection, Target, connect, parse_target
@@ -57,31 +52,19 @@ INCONCLUSIVE_REASONS = INCONCLUSIVE | {Reason.FULL}
 STARTUP_GRACE_S = 1.0
 LEFTOVER_GRACE_S = 1.0
 """How long processes may outlast the postmaster's lock file after a clean shutdown, such as the logger or a hung archive_command."""
-LOG_TIMEOUT_S = 0.1
-"""Deadline for reading the log of a server that has exited. A failover waits for it."""
-FILES_TIMEOUT_S = 2.0
-"""How long a failover waits for the files of a primary that has crashed or was fenced."""
 WAL_STALL_S = 10.0
-"""How long no WAL may be flushed while a session waits for it, before the disk counts as hung. A merely slow disk takes less."""
+"""How long a flush of WAL or a read of the files may take before the disk counts as hung. A merely slow disk takes less."""
 WAL_HUNG = f"WAL writes have been stalled for {WAL_STALL_S:g} s while sessions are waiting for them"
 WAL_STALLED = "commits are waiting for the WAL disk"
 KILLED_BUT_BLOCKED = "Postgres was killed, and its processes are waiting for the disk before they can exit"
 FILES_BLOCKED = "Postgres is not running, and its disk does not respond"
+UNINITIALISED = ServiceView(ServiceState.DOWN, sentence="the data directory is not initialised", initialised=False)
 UNKNOWN_UPSTREAM = "an unknown server"
 PAUSED = "WAL replay is paused, but a failover with no other candidate would resume it. To resume it, run SELECT pg_wal_replay_resume()"
 
 
-@dataclass(frozen=True, slots=True)
-class OfflineStatus:
-    """The status of a stopped server, read from its files."""
-
-    position: Position | None
-    history: tuple[Branch, ...]
-    system_identifier: str | None
-    initialised: bool = True
-    """Whether the server could be started at all. False after an interrupted rewind or base backup."""
-    exit_cause: str = ""
-    is_position_final: bool = False
+class _PostmasterGone(Exception):
+    """The postmaster has exited during the poll, or has lost its lock file."""
 
 
 class PostgresReader:
@@ -105,14 +88,17 @@ class PostgresReader:
         self._disk_space = DiskSpace((self._data_dir, self._data_dir / "pg_wal"))
         self.refusals = WriteRefusalDetector()
         self._early_commits = EarlyCommits()
-        self._restore = PendingRestore(instance)
+        require_no_hidden = partial(require_no_hidden_postgres, str(self._data_dir))
+        self.server = LocalServer(instance, partial(find_postmaster, self._data_dir), require_no_hidden, self._clock)
+        self._disk = DiskPoll(self._clock)
+        self.backup_volume = self._data_dir
+        """A further directory whose free space is read."""
+        self.files: ServerFiles | None = None
+        """The files as they were last read in time."""
+        self._primary_files: ServerFiles | None = None
         self._responded_process: tuple[int, int] | None = None
         """The last postmaster (pid, start time) that responded."""
         self._last_response = ServiceView(ServiceState.UNKNOWN)
-        self._offline: OfflineStatus | None = None
-        self._offline_version: tuple[int, int] | None = None
-        self._offline_read: tuple[asyncio.Task[OfflineStatus], Instant] | None = None
-        """The last read of the stopped server's files, and when it began. On a hung disk it outlasts many polls."""
         self._exiting_since: Instant | None = None
         self._last_commit: tuple[Position, float | None] | None = None
         self._last_primary_position: Position | None = None
@@ -124,13 +110,6 @@ class PostgresReader:
         self._cached_restart_reason: tuple[tuple[int, int], bool, str] | None = None
         """The postmaster, whether its replay was paused, and why it must restart. This is evaluated only when the first two change."""
 
-    def main_pid(self) -> int | None:
-        """Return the pid of the running postmaster, from its lock file and verified by its working directory."""
-        try:
-            return self._find_postmaster()
-        except PermissionError:
-            return None
-
     def backend_pid(self) -> int | None:
         """Return the pid of the status connection's backend, which exits when any other Postgres process crashes."""
         if self._connection is None or self._connection.closed or self._responded_process is None:
@@ -138,24 +117,14 @@ class PostgresReader:
         pid = self._connection.info.backend_pid
         return pid if parent_of(pid) == self._responded_process[0] else None
 
-    def _find_postmaster(self) -> int | None:
-        """Return the postmaster's pid, or None if it is not running or hidden. Raises PermissionError for an unreadable lock file."""
-        try:
-            pid = int((self._data_dir / "postmaster.pid").read_text(encoding="ascii").split("\n", 1)[0])
-        except PermissionError:
-            raise
-        except (OSError, ValueError):
-            return None
-        return pid if has_working_directory(pid, self._data_dir) else None
-
     async def read(self, timeout_s: float) -> ServiceView:
         """Return the current status of the server."""
         try:
             view = await self._read(timeout_s)
-            if view.state is ServiceState.HUNG:
-                view = replace(view, is_busy=await in_thread(self._is_busy))
-            elif view.state is not ServiceState.PRIMARY and (restore := await self._restore.describe(self.main_pid)):
-                view = replace(view, pending_restore=restore)
+            if view.state is not ServiceState.PRIMARY and self.files is not None and self.files.restore_target:
+                view = replace(view, pending_restore=_describe_restore(self.files.restore_target))
+        except DiskStalled as error:
+            view = ServiceView(ServiceState.UNKNOWN, sentence=str(error))
         except NoProcessAccess as error:
             view = ServiceView(ServiceState.UNKNOWN, sentence=str(error), unhealthy_reason=str(error))
         except PermissionError as error:
@@ -164,13 +133,24 @@ class PostgresReader:
         return replace(view, replication_name=stream_name(self._instance.node))
 
     async def _read(self, timeout_s: float) -> ServiceView:
-        pid = self._find_postmaster()
-        require_access(self._instance.owner_uid)
-        if pid is None or is_killed_but_blocked(pid) or is_exiting(pid):
-            return await self._read_stopped()
-        await self._cancel_offline_read()
-        self._offline = self._exiting_since = None
-        process = (pid, process_start_time(pid) or 0)
+        processes = await self.server.processes(timeout_s)
+        if processes.main is not None:
+            self._exiting_since = None
+            with contextlib.suppress(_PostmasterGone):
+                return await self._read_running(processes.main, timeout_s)
+            processes = await self.server.processes(timeout_s)
+        return await self._read_stopped(processes, timeout_s)
+
+    async def _read_files(self, timeout_s: float, facts: PostgresFacts | None = None, *, is_stopped: bool = False) -> ServerFiles:
+        volumes = {*self._disk_space.directories, self.backup_volume}
+        files = await self._disk.read(partial(read_files, self._instance, volumes, facts, self.files, is_stopped=is_stopped), timeout_s)
+        self.files = files
+        if self.server.main not in (None, files.postmaster):
+            self.server.main = None
+            raise _PostmasterGone
+        return files
+
+    async def _read_running(self, process: Process, timeout_s: float) -> ServiceView:
         must_restart = ""
         effective_sync = self.effective_sync
         try:
@@ -179,17 +159,31 @@ class PostgresReader:
                 if facts.in_recovery:
                     must_restart = await self._restart_reason(process, facts, connection, timeout_s)
         except ProbeFailed as error:
-            if is_exiting(pid):
-                return await self._read_stopped()
-            return self._unresponsive_view(process, error.failure.reason, error.failure.sentence)
+            return await self._unresponsive_view(process, error.failure.reason, error.failure.sentence, timeout_s)
         except TimeoutError:
-            return self._unresponsive_view(process, Reason.TIMEOUT, f"Postgres did not respond within {timeout_s:g} s")
+            return await self._unresponsive_view(process, Reason.TIMEOUT, f"Postgres did not respond within {timeout_s:g} s", timeout_s)
+        files, disk_problem = await self._files_for(process, facts, timeout_s)
         self._responded_process = process
-        view = self._view_of(facts, must_restart)
+        view = self._view_of(facts, files, must_restart, disk_problem)
         self._last_response = replace(view, has_unprotected_commits=self._early_commits.observe(view, facts.ended_below_xid))
         if effective_sync is not None and effective_sync is self.effective_sync and is_bypassed(effective_sync[0], view):
             self.effective_sync = None  # even if the same names are restored by hand, a standby has to catch up again
         return self._last_response
+
+    async def _files_for(self, process: Process, facts: PostgresFacts, timeout_s: float) -> tuple[ServerFiles, str]:
+        """Return the files of a server that responds, and why its disk counts as hung, if it does.
+
+        During a stall, only a primary that remains one keeps its last files.
+        """
+        try:
+            files = await self._read_files(timeout_s, facts)
+        except DiskStalled as error:
+            last = self._primary_files
+            if facts.in_recovery or last is None or (last.postmaster, last.timeline) != (process, facts.timeline):
+                raise
+            return last, str(error) if error.stalled_s >= WAL_STALL_S else ""
+        self._primary_files = None if facts.in_recovery else files
+        return files, ""
 
     async def _query_facts(self, timeout_s: float) -> tuple[Connection, PostgresFacts]:
         """Query the server's status, and retry once if the connection was closed.
@@ -239,67 +233,49 @@ class PostgresReader:
             self._wal_stall_start = facts.lsn, now
         return 0.0 if self._wal_stall_start is None else observer_elapsed_s(self._wal_stall_start[1], now)
 
-    async def _read_stopped(self) -> ServiceView:
+    async def _read_stopped(self, processes: Processes, timeout_s: float) -> ServiceView:
         """Return the status when there is no postmaster. Its child processes may still be running."""
-        if not (self._data_dir / "PG_VERSION").exists():
-            return ServiceView(ServiceState.DOWN, sentence="the data directory is not initialised", initialised=False)
-        oldest_s = await in_thread(self._oldest_process_age_s)
-        if oldest_s is not None and await in_thread(is_service_blocked, str(self._data_dir), self._instance.owner_uid):
+        if processes.are_blocked:
             return self._blocked_view(KILLED_BUT_BLOCKED)
-        if oldest_s is not None:
-            # A server that has only just started has no lock file yet. Do not mistake it for the remains of a crash.
-            if oldest_s < STARTUP_GRACE_S:
-                return ServiceView(ServiceState.STARTING, sentence="Postgres has just been started")
-            if self._is_exiting_cleanly():
-                return ServiceView(ServiceState.STARTING, sentence="Postgres is shutting down", is_stopping=True)
-            return ServiceView(ServiceState.CRASHED, sentence="the postmaster has exited, but other Postgres processes remain")
-        offline = await self._wait_for_offline_status()
-        if offline is None:
+        if processes.oldest_s is not None:
+            return await self._leftover_view(processes.oldest_s, timeout_s)
+        try:
+            files = await self._read_files(timeout_s, is_stopped=True)
+        except DiskStalled:
+            if self._last_primary_position is None or await self.server.call(partial(is_shut_down, self._data_dir), timeout_s):
+                raise  # no failover waits for a standby, and a switchover needs the final position
             return self._blocked_view(FILES_BLOCKED)
-        if not offline.initialised:
-            return ServiceView(
-                ServiceState.DOWN, sentence="the data directory is incomplete and needs a new base backup", initialised=False
-            )
+        control = files.control
+        if control is not None and control.state in (ControlState.ABSENT, ControlState.SHUT_DOWN):
+            self._last_primary_position = None  # the position is exact, and the data may have been replaced
+        if not files.has_data:
+            return UNINITIALISED
+        if control is not None and not control.initialised:
+            return replace(UNINITIALISED, sentence="the data directory is incomplete and needs a new base backup")
         return ServiceView(
             ServiceState.DOWN,
             sentence="Postgres is not running",
-            position=self._raise_to_last_seen(offline.position),
-            history=offline.history,
-            system_identifier=offline.system_identifier,
-            sealed=self._is_sealed(),
-            unhealthy_reason=self._disk_space.shortage(),
-            error=offline.exit_cause,
-            is_position_final=offline.is_position_final,
+            position=None if control is None else self._raise_to_last_seen(Position(files.timeline, control.at_least_lsn)),
+            history=files.history,
+            system_identifier=None if control is None else control.system_identifier,
+            sealed=files.is_sealed,
+            unhealthy_reason=self._disk_space.shortage(files.free_bytes),
+            error=files.error,
+            is_position_final=control is not None and control.state is ControlState.SHUT_DOWN,
         )
 
-    async def _wait_for_offline_status(self) -> OfflineStatus | None:
-        """Return the stopped server's status, or None if it was a primary that did not shut down, and its disk does not respond."""
-        now = self._clock.now()
-        if self._offline_read is None or self._offline_read[0].done():
-            self._offline_read = asyncio.create_task(self._offline_status()), now
-            self._offline_read[0].add_done_callback(discard_error)
-        task, started_at = self._offline_read
-        is_urgent = self._last_primary_position is not None and not is_shut_down(self._data_dir)
-        await wait_for_future(task, FILES_TIMEOUT_S - observer_elapsed_s(started_at, now) if is_urgent else None)
-        return task.result() if task.done() else None
-
-    async def _offline_status(self) -> OfflineStatus:
-        version = await in_thread(self._control_version)
-        if self._offline is None or self._offline.position is None or version != self._offline_version:
-            self._offline = await self._read_files()
-            self._offline_version = version
-        return self._offline
-
-    async def _cancel_offline_read(self) -> None:
-        if self._offline_read is not None:
-            await cancel_and_wait(self._offline_read[0])
-            self._offline_read = None
-
-    def _is_exiting_cleanly(self) -> bool:
-        """Return whether the remaining processes are those of a shutdown that has just completed. Fencing would cancel its command."""
+    async def _leftover_view(self, oldest_s: float, timeout_s: float) -> ServiceView:
+        """Return the status of processes without a postmaster. Their fence waits for this, so it reads only what the kernel has cached."""
+        data_dir = self._data_dir
+        has_data, has_shut_down = await self.server.call(lambda: ((data_dir / "PG_VERSION").exists(), is_shut_down(data_dir)), timeout_s)
+        if not has_data:
+            return UNINITIALISED
+        if oldest_s < STARTUP_GRACE_S:  # a server that has only just started has no lock file yet
+            return ServiceView(ServiceState.STARTING, sentence="Postgres has just been started")
         self._exiting_since = self._exiting_since or self._clock.now()
-        is_recent = observer_elapsed_s(self._exiting_since, self._clock.now()) < LEFTOVER_GRACE_S
-        return is_recent and is_shut_down(self._data_dir)
+        if has_shut_down and observer_elapsed_s(self._exiting_since, self._clock.now()) < LEFTOVER_GRACE_S:  # a fence would cancel the stop
+            return ServiceView(ServiceState.STARTING, sentence="Postgres is shutting down", is_stopping=True)
+        return ServiceView(ServiceState.CRASHED, sentence="the postmaster has exited, but other Postgres processes remain")
 
     def _blocked_view(self, sentence: str) -> ServiceView:
         """Return the status of a dead server whose disk hangs, from its last response."""
@@ -315,59 +291,54 @@ class PostgresReader:
             is_waiting_for_disk=True,
         )
 
-    def _control_version(self) -> tuple[int, int] | None:
-        """Return a value that changes when a stopped server's data is replaced or deleted, or None if there is no startable data."""
-        with contextlib.suppress(FileNotFoundError, NotADirectoryError):
-            status = (self._data_dir / "global" / "pg_control").stat()
-            return None if is_rewind_unfinished(self._data_dir) else (status.st_ino, status.st_ctime_ns)
-        return None
-
-    def _raise_to_last_seen(self, position: Position | None) -> Position | None:
+    def _raise_to_last_seen(self, position: Position) -> Position:
         """Return the later of `position` and the last position seen on this primary, if they are on the same timeline.
 
         After a crash pg_control has only the last checkpoint, so a standby that lags far behind would seem to have everything.
         """
         last_seen = self._last_primary_position
-        if position is None or last_seen is None or last_seen.timeline != position.timeline:
+        if last_seen is None or last_seen.timeline != position.timeline:
             return position
         return max(last_seen, position)
 
-    def _unresponsive_view(self, process: tuple[int, int], reason: Reason, sentence: str) -> ServiceView:
+    async def _unresponsive_view(self, process: Process, reason: Reason, sentence: str, timeout_s: float) -> ServiceView:
+        if not self.server.is_running:
+            raise _PostmasterGone
+        has_responded = self._responded_process == process
+        if has_responded and reason not in TRANSIENT_REASONS | INCONCLUSIVE_REASONS:
+            return ServiceView(ServiceState.HUNG, sentence=sentence, is_busy=await self._is_busy(timeout_s))
+        files = await self._read_files(timeout_s)
         if reason in INCONCLUSIVE_REASONS:
             return ServiceView(ServiceState.UNKNOWN, sentence=sentence)
-        if reason is Reason.STARTING and self._has_lost_a_process(process):
+        # A failover is quicker than crash recovery. A primary without the seal belongs to the operator, and is left to recover.
+        was_primary = has_responded and self._last_response.state is ServiceState.PRIMARY
+        if reason is Reason.STARTING and was_primary and files.is_sealed and not files.is_stopping:
             return ServiceView(ServiceState.CRASHED, sentence="a Postgres process has crashed, and the server is in crash recovery")
-        if self._responded_process == process and reason not in TRANSIENT_REASONS:
-            return ServiceView(ServiceState.HUNG, sentence=sentence)
-        return ServiceView(ServiceState.STARTING, sentence=sentence, is_stopping=is_stopping(self._data_dir))
+        return ServiceView(ServiceState.STARTING, sentence=sentence, is_stopping=files.is_stopping)
 
-    def _has_lost_a_process(self, postmaster: tuple[int, int]) -> bool:
-        """Return whether a postmaster that rejects connections is a primary in crash recovery, as after the death of one backend.
+    async def _is_busy(self, timeout_s: float) -> bool:
+        with contextlib.suppress(DiskStalled):
+            return await self.server.call(lambda: is_any_runnable(self.server.pids()), timeout_s)
+        return False
 
-        A failover is quicker than that recovery. A primary without the seal belongs to the operator, and is left to recover.
-        """
-        was_primary = self._responded_process == postmaster and self._last_response.state is ServiceState.PRIMARY
-        return was_primary and self._is_sealed() and not is_stopping(self._data_dir)
-
-    def _view_of(self, facts: PostgresFacts, must_restart: str) -> ServiceView:
+    def _view_of(self, facts: PostgresFacts, files: ServerFiles, must_restart: str, disk_problem: str) -> ServiceView:
         streams = self.streams
         names = tuple(streams.member_of(name) for name in parse_sync_names(facts.synchronous_standby_names))
         effective_lsn = self.effective_sync[1] if self.effective_sync is not None and self.effective_sync[0] == names else None
-        # Without a WAL receiver, a standby's SQL functions keep reporting the timeline of its last restartpoint.
-        timeline = reachable_timeline(self._data_dir, facts.timeline, facts.min_recovery_lsn) if facts.in_recovery else facts.timeline
+        timeline = files.timeline
         self._last_primary_position = None if facts.in_recovery else Position(timeline, facts.lsn)
         stalled_s = self._wal_stall_s(facts)
-        stall = WAL_HUNG if stalled_s >= WAL_STALL_S else ""
-        cause, refusal = self._refusal(facts, stalled_s)
+        stall = WAL_HUNG if stalled_s >= WAL_STALL_S else disk_problem
+        cause, refusal = self._refusal(facts, files, stalled_s)
         return ServiceView(
             state=ServiceState.STANDBY if facts.in_recovery else ServiceState.PRIMARY,
             sentence="running read-only" if facts.in_recovery else "accepts writes",
             position=Position(timeline, facts.lsn),
-            history=self._history(timeline),
+            history=files.history,
             system_identifier=facts.system_identifier,
             upstream=self._upstream_of(facts),
             receiving=facts.receiver is not None and facts.receiver.is_streaming,
-            sealed=self._is_sealed(),
+            sealed=files.is_sealed,
             sync_names=names,
             sync_effective_lsn=effective_lsn,
             impersonated=() if facts.in_recovery else streams.impersonated(facts.replicas),
@@ -383,7 +354,10 @@ class PostgresReader:
                 for replica in facts.replicas
                 if not (name := streams.member_of(replica.application_name)).startswith(UNKNOWN)
             ),
-            unhealthy_reason=self._disk_space.shortage() or stall or must_restart or (PAUSED if facts.is_replay_paused else ""),
+            unhealthy_reason=self._disk_space.shortage(files.free_bytes)
+            or stall
+            or must_restart
+            or (PAUSED if facts.is_replay_paused else ""),
             is_waiting_for_disk=bool(stall),
             write_refusal=refusal,
             refusal_cause=cause,
@@ -404,9 +378,9 @@ class PostgresReader:
             self._last_commit = position, facts.replayed_commit_wall_s
         return self._last_commit[1] if facts.in_recovery else None
 
-    def _refusal(self, facts: PostgresFacts, stalled_s: float) -> Refusal:
+    def _refusal(self, facts: PostgresFacts, files: ServerFiles, stalled_s: float) -> Refusal:
         refusal = self.refusals.observe(facts, self.streams, self._clock.now())
-        if not facts.in_recovery and (full := self._disk_space.exhausted()):
+        if not facts.in_recovery and (full := self._disk_space.exhausted(files.free_bytes)):
             return RefusalCause.DISK_FULL.value, full
         return (RefusalCause.WAL_STALLED.value, WAL_STALLED) if stalled_s >= BLOCKED_COMMIT_S else refusal
 
@@ -423,11 +397,6 @@ class PostgresReader:
         # A wrong application name makes the agent set up replication again.
         return UNKNOWN_UPSTREAM if is_named == self.streams.uses_stream_name(member) else member
 
-    def _is_sealed(self) -> bool:
-        return (self._data_dir / "standby.signal").exists()
-
-    # ------------------------------------------------------------------ queries and files
-
     async def _connect(self) -> Connection:
         """Return the persistent connection, and reconnect if necessary. The caller enforces the deadline.
 
@@ -437,48 +406,23 @@ class PostgresReader:
             self._connection = await connect(target_of(self._instance), Progress(RunLog()))
         return self._connection
 
-    def _oldest_process_age_s(self) -> float | None:
-        """Return the age of the service's oldest process, or None if it has none. Processes are found by the data directory."""
-        require_no_hidden_postgres(str(self._data_dir))
-        return oldest_age_s(service_pids(str(self._data_dir), self._instance.owner_uid))
-
-    def _is_busy(self) -> bool:
-        return is_any_runnable(service_pids(str(self._data_dir), self._instance.owner_uid))
-
     async def minimum_settings(self) -> Mapping[str, int]:
         try:
             return (await read_offline(self._instance)).minimum_settings
         except ActionError:
             return {}
 
-    def _history(self, timeline: int) -> tuple[Branch, ...]:
-        return tuple(Branch(parent, lsn) for parent, lsn in read_history(self._data_dir, timeline))
-
-    async def _read_files(self) -> OfflineStatus:
-        try:
-            facts = await read_offline(self._instance)
-        except ActionError as error:
-            return OfflineStatus(None, (), None, exit_cause=str(error))
-        if facts.state in (ControlState.ABSENT, ControlState.SHUT_DOWN):  # the position is exact, and the data may have been replaced
-            self._last_primary_position = None
-        if not facts.initialised:
-            return OfflineStatus(None, (), None, initialised=False)
-        # pg_control lags behind a promotion.
-        timeline = await in_thread(reachable_timeline, self._data_dir, facts.timeline, facts.at_least_lsn)
-        history = await in_thread(self._history, timeline)
-        position = Position(timeline, facts.at_least_lsn)
-        is_final = facts.state is ControlState.SHUT_DOWN
-        return OfflineStatus(position, history, facts.system_identifier, exit_cause=await self._exit_cause(), is_position_final=is_final)
-
-    async def _exit_cause(self) -> str:
-        with contextlib.suppress(TimeoutError):
-            return await asyncio.wait_for(in_thread(exit_cause, self._instance), LOG_TIMEOUT_S)
-        return ""
-
     async def close(self) -> None:
-        await self._cancel_offline_read()
+        await self._disk.close()
         if self._connection is not None:
             await self._connection.close()
+
+
+def _describe_restore(target: str) -> str:
+    return (
+        f"a point-in-time restore is not finished ({target}). To finish it, start Postgres while the group is paused, stop it once it"
+        f" has reached the target, and run `quorate recover` with --restored. To abandon it, delete {RECOVERY_SIGNAL}"
+    )
 
 
 def target_of(instance: PostgresInstance) -> Target:
@@ -515,71 +459,23 @@ class DiskSpace:
     """Monitors the directories of one service. It remembers a shortage, to apply hysteresis."""
 
     def __init__(self, directories: Iterable[Path]) -> None:
-        self._directories = tuple(directories)
+        self.directories = tuple(directories)
         self._was_full = False
 
-    def shortage(self) -> str:
-        """Describe the first directory that is low on space, or return "". This takes microseconds, and skips unreadable directories."""
+    def shortage(self, free_bytes: Mapping[Path, int]) -> str:
+        """Describe the first directory that is low on space, or return ""."""
         limit = MIN_FREE_BYTES * (RECOVERY_FACTOR if self._was_full else 1)
-        low = next(((path, free) for path, free in self._free_space() if free < limit), None)
+        low = next((path for path in self.directories if free_bytes.get(path, limit) < limit), None)
         self._was_full = low is not None
         if low is None:
             return ""
-        path, free = low
-        return f"the file system of {path} is {'full' if free < BLOCK_BYTES else 'nearly full'} ({size_text(free)} free)"
+        free = free_bytes[low]
+        return f"the file system of {low} is {'full' if free < BLOCK_BYTES else 'nearly full'} ({size_text(free)} free)"
 
-    def exhausted(self) -> str:
+    def exhausted(self, free_bytes: Mapping[Path, int]) -> str:
         """Describe the first directory that is so full that writes already fail, or return ""."""
-        return next((f"the file system of {path} is full" for path, free in self._free_space() if free < BLOCK_BYTES), "")
-
-    def _free_space(self) -> Iterator[tuple[Path, int]]:
-        for directory in self._directories:
-            try:
-                stats = os.statvfs(directory)
-            except OSError:
-                continue
-            yield directory, stats.f_bavail * stats.f_frsize
-
-
-# ------------------------------------------------------------------ pending restore
-#
-# Recognises a point-in-time restore that an operator has prepared or started in a member's data directory. Postgres leaves recovery_target
-# settings behind after a restore, and sometimes recovery.signal too. Such leftovers must not keep a member down, so a restore counts as
-# pending only if quorate has not run this data yet.
-
-
-class PendingRestore:
-    """Watches one instance. Without recovery.signal a call costs one stat()."""
-
-    def __init__(self, instance: PostgresInstance) -> None:
-        self._instance = instance
-        self._target: tuple[tuple[int, ...], str] | None = None
-        """The recovery target, and the modification times of the files that it was read from."""
-
-    async def describe(self, postmaster: Callable[[], int | None]) -> str:
-        """Describe the pending restore and what to do about it, or return "" if there is none."""
-        if not (self._instance.data_dir / RECOVERY_SIGNAL).exists() or not self._is_manual_restore(postmaster()):
-            return ""
-        target = await self._read_target()
-        return target and (
-            f"a point-in-time restore is not finished ({target}). To finish it, start Postgres while the group is paused, stop it once it"
-            f" has reached the target, and run `quorate recover` with --restored. To abandon it, delete {RECOVERY_SIGNAL}"
-        )
-
-    def _is_manual_restore(self, postmaster: int | None) -> bool:
-        if postmaster is not None:
-            return was_started_by_agent(postmaster, self._instance.node) is False
-        return (self._instance.data_dir / "backup_label").exists() or not is_sealed(self._instance.data_dir)
-
-    async def _read_target(self) -> str:
-        data_dir = self._instance.data_dir
-        files = (data_dir / RECOVERY_SIGNAL, data_dir / AUTO_CONF, self._instance.config_file or data_dir / "postgresql.conf")
-        with contextlib.suppress(ActionError, FileNotFoundError):  # the restore is still copying files, or the server cannot start anyway
-            times = tuple(file.stat().st_mtime_ns for file in files if file.exists())
-            if self._target is None or self._target[0] != times:
-                self._target = times, await configured_target(self._instance)
-            return self._target[1]
-        return ""
+        full = (path for path in self.directories if free_bytes.get(path, BLOCK_BYTES) < BLOCK_BYTES)
+        return next((f"the file system of {path} is full" for path in full), "")
 
 
 # ------------------------------------------------------------------ refused writes

@@ -20,7 +20,7 @@ from actions.redis.diverged_files import keep_files
 from actions.redis.files import HistoryEntry
 from actions.redis.instance import LOOPBACK, NO_UPSTREAM, Address, RedisInstance, Upstream
 from actions.redis.lifecycle import Fence, Seal, Start, StartAnew, StartFailed, Stop, Successor
-from actions.redis.process import find_server, recorded_process
+from actions.redis.process import find_server
 from actions.redis.replication import (
     Copy,
     Follow,
@@ -101,11 +101,9 @@ class RedisAdapter:
         peer_key_file: Path | None = None,
     ) -> None:
         self._instance = instance
-        self.data_dir = instance.data_dir
         self._upstreams = upstreams
         self._monitor_addresses = {(address.host, address.port): address for address in monitor_addresses.values()}
         self._fence_budget_s = fence_budget_s
-        self._is_promoting = False
         self._sync_source: SyncSource | None = None
         self._copying: Copy | None = None
         nodes = {(upstream.host, upstream.port): name for name, upstream in upstreams.items()}
@@ -120,6 +118,10 @@ class RedisAdapter:
         self._file_watch = BackgroundPoller((self._watch_files,), SystemClock(), FILE_POLL_S)
 
     @property
+    def data_dir(self) -> Path:
+        return self._reader.files.real_data_dir
+
+    @property
     def owner_uid(self) -> int:
         return self._instance.owner_uid
 
@@ -127,8 +129,6 @@ class RedisAdapter:
 
     async def read(self, timeout_s: float) -> ServiceView:
         view = await self._reader.read(timeout_s)
-        if view.state is ServiceState.STANDBY and not self._is_promoting:
-            self._record_external_replica()
         if view.state in (ServiceState.PRIMARY, ServiceState.STANDBY):
             self._background_checks.latest_problem()
             self._file_watch.latest_problem()
@@ -159,33 +159,22 @@ class RedisAdapter:
             self._background_checks.poll_soon()
         return ""
 
-    def _record_external_replica(self) -> None:
-        """Record the role of a replica that the agent did not start, so that the watchdog knows that it is a replica.
-
-        This does not await, because no promotion may happen in between.
-        """
-        process = find_server(self.data_dir)
-        if process is not None and process != recorded_process(self.data_dir):
-            with contextlib.suppress(OSError):
-                files.record_role(self.data_dir, files.STANDBY, process)
-
     def main_pid(self) -> int | None:
-        process = find_server(self.data_dir)
-        return None if process is None else process.pid
+        return self._reader.server.main_pid()
 
     async def _resolve_timeline(self, facts: RedisFacts) -> HistoryEntry | None:
         """Return the timeline of the server's replication ID, from the local history file or else from the master.
 
         The master may be this server or another member's.
         """
-        entries = {entry.replication_id: entry for entry in await in_thread(files.read_history, self.data_dir)}
+        entries = {entry.replication_id: entry for entry in await in_thread(files.read_history, self._instance.data_dir)}
         entry = entries.get(facts.replication_id) or await self._query_timeline(facts)
         if entry is None and self._sync_source is not None and facts.link is not None:
             entry = self._sync_source.entry_for(
-                facts.replication_id, facts.link, find_server(self.data_dir)
+                facts.replication_id, facts.link, self._reader.server.main
             )  # the leader died just after the sync
         if entry is not None and entry.replication_id not in entries:
-            await try_record_entry(self.data_dir, entry)
+            await try_record_entry(self._instance.data_dir, entry)
         return entry
 
     async def _query_timeline(self, facts: RedisFacts) -> HistoryEntry | None:
@@ -210,7 +199,7 @@ class RedisAdapter:
             raise
 
     async def _start(self, action: Start, guard: Guard) -> None:
-        was_running = find_server(self.data_dir) is not None
+        was_running = await in_thread(find_server, self._instance.data_dir) is not None
         await action.apply(guard)
         if not was_running:
             await record_start(self._instance)
@@ -251,8 +240,13 @@ class RedisAdapter:
 
     async def stop_receiving(self, guard: Guard) -> Position:
         offset = await StopReceiving(self._instance).apply(guard)
-        view = (await self.read(self._instance.query_timeout_s)).position
-        return view or Position(0, offset)
+        return await self._position() or Position(0, offset)
+
+    async def _position(self) -> Position | None:
+        view = await self.read(self._instance.query_timeout_s)
+        if view.is_waiting_for_disk:
+            raise ActionError(view.sentence)
+        return view.position
 
     async def follow(self, leader: str, guard: Guard) -> None:
         await self._replicate(Follow(self._instance, upstream_of(self._upstreams, leader)), guard)
@@ -265,18 +259,18 @@ class RedisAdapter:
         self._copying = Copy(self._instance, upstream_of(self._upstreams, leader))
         try:
             has_restarted = await self._stop_for_copy(self._copying.upstream, guard)
-            if find_server(self.data_dir) is None:
+            if await in_thread(find_server, self._instance.data_dir) is None:
                 await self._start(StartAnew(self._instance), guard)
             await self._copy(self._copying, guard)
             if has_restarted:  # its old files were set aside until the copy was complete
-                await in_thread(shutil.rmtree, self.data_dir / files.UNLOADABLE_DIRECTORY, ignore_errors=True)
+                await in_thread(shutil.rmtree, self._instance.data_dir / files.UNLOADABLE_DIRECTORY, ignore_errors=True)
         finally:
             self._copying = None
 
     async def _stop_for_copy(self, leader: Upstream, guard: Guard) -> bool:
         """Stop a replica that would not accept a full synchronisation without a restart. Return whether it was stopped."""
         address = self._monitor_addresses[leader[1:]]
-        if find_server(self.data_dir) is None or not await needs_restart_to_copy(self._instance, address):
+        if await in_thread(find_server, self._instance.data_dir) is None or not await needs_restart_to_copy(self._instance, address):
             return False
         await require_primary(self._instance, leader.node, address)
         try:
@@ -310,7 +304,7 @@ class RedisAdapter:
         address = self._monitor_addresses[action.upstream[1:]]
         with contextlib.suppress(ActionError, ProbeFailed, ValueError, KeyError):
             entry = await query_timeline(address, TIMELINE_QUERY_TIMEOUT_S)
-            process = find_server(self.data_dir)
+            process = await in_thread(find_server, self._instance.data_dir)
             previous_id = parse_info(await self._reader.info(TIMELINE_QUERY_TIMEOUT_S)).replication_id
             self._sync_source = None if entry is None else SyncSource(process, previous_id, action.upstream, entry)
         has_edits = self._inventory is not None and bool(self._inventory.pending_restart)
@@ -323,13 +317,9 @@ class RedisAdapter:
         self, sync_names: tuple[str, ...] | None, promotions: tuple[Promotion, ...], guard: Guard, *, may_start_alone: bool = False
     ) -> None:
         del sync_names, may_start_alone  # Redis acknowledges a write before any replica has it
-        before = (await self.read(self._instance.query_timeout_s)).position or Position(0, 0)
+        before = await self._position() or Position(0, 0)
         action = Promote(self._instance, max([before.timeline, *(promotion.timeline for promotion in promotions)]) + 1)
-        self._is_promoting = True
-        try:
-            await action.apply(guard)
-        finally:
-            self._is_promoting = False
+        await action.apply(guard)
 
     async def disconnect_clients(self, older_than_s: float) -> int:
         """Disconnect all normal clients, because CLIENT KILL can select by age only from Redis 7.4 on. Subscribers and replicas stay."""

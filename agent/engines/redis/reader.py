@@ -3,36 +3,39 @@
 A position is the group's timeline and the offset in the stream of its replication ID. Each ID is mapped to a timeline once. An unknown ID
 (a server started without its history) is timeline 0, which is not part of the group's history. A server that loaded its append-only file
 has the position recorded for that file. /proc shows whether the server is running, and the server itself reports its role. The memory of a
-killed server is lost, so a stopped service has a position only after a clean shutdown.
+killed server is lost, so a stopped service has a position only after a clean shutdown. A replica whose files cannot be read in time is
+UNKNOWN, so outdated files never permit a promotion. A primary serves from memory, and stays one.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
+from pathlib import Path
 
 from pydantic import SecretStr
 
 from actions.base import ActionError
-from actions.instance_process import Process, is_any_runnable, is_exiting, oldest_age_s
+from actions.instance_process import Process, is_any_runnable, is_exiting
 from actions.redis.aof_position import last_position, record_position
-from actions.redis.files import HistoryEntry, is_sealed
+from actions.redis.files import HistoryEntry, is_sealed, record_replica
 from actions.redis.instance import Address, RedisInstance
 from actions.redis.persistence import read_persistence
 from actions.redis.process import find_server, require_no_hidden_redis
 from agent.decision.lease import Position
 from agent.decision.view import Branch, Replica, ServiceState, ServiceView
+from agent.engines.local_server import DiskPoll, DiskStalled, LocalServer, Processes
 from agent.engines.redis.aof_position import AofTracker
 from agent.engines.redis.eligibility import AclProbe, FullSyncTracker, write_refusal
 from agent.toolkit.clients.redis_client import load_redis
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.resolver import UnresolvedName, is_address
 from agent.toolkit.threads import in_thread
-from agent.watchdog.process import is_killed_but_blocked, is_service_blocked, service_pids
-from agent.watchdog.process_access import NoProcessAccess, require_access
+from agent.watchdog.process_access import NoProcessAccess
 from checks.network import INCONCLUSIVE, LAST_KNOWN, ProbeFailed, Reason
 from checks.redis import client as redis_client
 from checks.redis.client import Refused, Target, network_target
@@ -46,6 +49,19 @@ TRANSIENT_REASONS = frozenset({Reason.STARTING, Reason.REFUSED, Reason.UNREACHAB
 """Connection failures of a server that is starting or stopping; a missing socket counts as LOCAL. None of them makes it HUNG."""
 MAXCLIENTS_REASONS = frozenset({Reason.FULL, Reason.CLOSED})
 """A server at maxclients sends an error and disconnects, often before it has read the command. It still serves its other clients."""
+
+
+@dataclass(frozen=True, slots=True)
+class RedisFiles:
+    """Everything that one poll needs from the files of the instance."""
+
+    real_data_dir: Path
+    is_sealed: bool
+    is_append_only: bool
+    entry: HistoryEntry | None = None
+    """The timeline of the server's replication ID, if it has one."""
+    is_reloaded: bool = False
+    reloaded_position: Position | None = None
 
 
 class RedisReader:
@@ -77,7 +93,14 @@ class RedisReader:
         self.start_error = ""
         """Why the server failed to start. It is cleared when the server responds."""
         self._full_syncs = FullSyncTracker()
-        self._is_append_only: bool | None = None
+        self.server = LocalServer(
+            instance, partial(find_server, instance.data_dir), partial(require_no_hidden_redis, instance), self._clock
+        )
+        self._disk = DiskPoll(self._clock)
+        self.files = RedisFiles(instance.data_dir.resolve(), is_sealed=False, is_append_only=False)
+        """The files as they were last read in time."""
+        self._primary_id = ""
+        """The replication ID at that time, if the server was the primary."""
         self._last_received: tuple[Process, float] | None = None
 
     async def record_stop(self, position: Position) -> None:
@@ -94,20 +117,16 @@ class RedisReader:
             view = await self._read(timeout_s)
         except NoProcessAccess as error:
             view = ServiceView(ServiceState.UNKNOWN, sentence=str(error), unhealthy_reason=str(error))
-        if self._is_append_only is None or (view.state is ServiceState.DOWN and not view.is_waiting_for_disk):
-            self._is_append_only = await in_thread(self._is_configured_append_only)
-        return replace(view, is_append_only=self._is_append_only)
-
-    def _is_configured_append_only(self) -> bool:
-        try:
-            return read_persistence(self._instance).is_append_only
-        except ActionError:
-            return bool(self._is_append_only)
+        except DiskStalled as error:
+            view = ServiceView(ServiceState.UNKNOWN, sentence=str(error), is_waiting_for_disk=True)
+        return replace(view, is_append_only=self.files.is_append_only)
 
     async def _read(self, timeout_s: float) -> ServiceView:
-        process = await in_thread(self._find_server)
-        if process is None or is_killed_but_blocked(process.pid):
-            return await self._read_stopped()
+        processes = await self.server.processes(timeout_s)
+        if (process := processes.main) is None:
+            return await self._read_stopped(processes, timeout_s)
+        if process != self._responded_process:
+            await self._poll_files(process, None, timeout_s)
         self.final_position = None
         try:
             facts = parse_info(await self.info(timeout_s))
@@ -117,14 +136,15 @@ class RedisReader:
             return ServiceView(ServiceState.UNKNOWN, sentence="the server did not send a valid Redis response to INFO")
         self._responded_process = process
         self.start_error = ""
-        self._is_append_only = facts.aof_buffer_bytes is not None
         sync_problem = self._full_syncs.observe(facts.link if _has_upstream(facts) else None, self._clock.now())
         if facts.is_loading and facts.role is Role.REPLICA:
             remaining = "" if facts.loading_left_s is None else f" (about {facts.loading_left_s:g} s left)"
             loading = f"Redis is loading its dataset and cannot serve requests yet{remaining}"
             return ServiceView(ServiceState.STARTING, sentence=loading, error=loading)
+        await self._poll_files(process, facts, timeout_s)
+        files = self.files
+        entry = files.entry
         try:
-            entry = await self._timeline_of(facts)
             if entry is None and facts.role is Role.MASTER:
                 await self.info(timeout_s)  # it may have died since; a leader with an unknown history would force full syncs
         except ProbeFailed as error:
@@ -132,16 +152,11 @@ class RedisReader:
         if entry is not None:
             self._aof.record_position(facts, entry.timeline)
         members = await members_at((replica.address for replica in facts.replicas), self._nodes)
-        view = self._view_of(facts, entry, members)
-        is_reloaded = entry is None and facts.has_keys and facts.unappended_bytes is not None
-        position = (await self._aof.position(process, facts) if is_reloaded else None) or view.position
-        view = replace(view, is_position_final=is_reloaded and self._aof.is_final)
+        view = self._view_of(facts, files, members)
         unwell = await self._acl_probe.denied_command(process, timeout_s) or sync_problem
         cause, refusal = await write_refusal(self._connection.execute, facts, timeout_s)
         view = replace(view, last_write_wall_s=self._last_received_wall_s(process, facts))
-        return replace(
-            view, position=position, is_reloaded=is_reloaded, unhealthy_reason=unwell, write_refusal=refusal, refusal_cause=cause
-        )
+        return replace(view, unhealthy_reason=unwell, write_refusal=refusal, refusal_cause=cause)
 
     def _last_received_wall_s(self, process: Process, facts: RedisFacts) -> float | None:
         """Return when this replica last received data from its primary, in whole seconds. Redis reports that only while the link is up."""
@@ -151,20 +166,20 @@ class RedisReader:
             self._last_received = process, (self._clock.wall_s() - facts.link.silent_s) // 1
         return None if self._last_received is None else self._last_received[1]
 
-    async def _read_stopped(self) -> ServiceView:
+    async def _read_stopped(self, processes: Processes, timeout_s: float) -> ServiceView:
         """Return the status when there is no server process. Its forked children may still be running."""
-        oldest_s = await in_thread(self._oldest_process_age_s)
-        if oldest_s is not None and await in_thread(is_service_blocked, str(self._instance.data_dir), self._instance.owner_uid):
+        if processes.are_blocked:
             blocked = "Redis was killed, and is waiting for the disk before it can exit"
             return ServiceView(ServiceState.DOWN, sentence=blocked, error=blocked, sealed=True, is_waiting_for_disk=True)
         self._aof.record_exit()
-        if oldest_s is None:
-            sentence = "Redis is not running"
-            sealed = self._is_sealed()
-            return ServiceView(
-                ServiceState.DOWN, sentence=sentence, position=self.final_position, sealed=sealed, unhealthy_reason=self.start_error
-            )
-        if oldest_s < STARTUP_GRACE_S:
+        if processes.oldest_s is None:
+            view = ServiceView(ServiceState.DOWN, sentence="Redis is not running")
+            try:
+                await self._poll_files(None, None, timeout_s)
+            except DiskStalled as error:
+                view = replace(view, error=str(error), is_waiting_for_disk=True)
+            return replace(view, position=self.final_position, sealed=self.files.is_sealed, unhealthy_reason=self.start_error)
+        if processes.oldest_s < STARTUP_GRACE_S:
             return ServiceView(ServiceState.STARTING, sentence="Redis has just been started")
         return ServiceView(ServiceState.CRASHED, sentence="the Redis server has exited, but its child processes remain")
 
@@ -183,18 +198,22 @@ class RedisReader:
             self._history_entry = await self._resolve_timeline(facts)
         return self._history_entry
 
-    def _view_of(self, facts: RedisFacts, entry: HistoryEntry | None, members: Mapping[str, str]) -> ServiceView:
+    def _view_of(self, facts: RedisFacts, files: RedisFiles, members: Mapping[str, str]) -> ServiceView:
+        entry = files.entry
         link = facts.link
         has_upstream = _has_upstream(facts)
         is_empty = entry is None and not facts.has_keys
         return ServiceView(
             state=ServiceState.PRIMARY if facts.role is Role.MASTER else ServiceState.STANDBY,
             sentence=_describe(facts),
-            position=Position(0 if entry is None else entry.timeline, 0 if is_empty else max(1, facts.history_bytes)),
+            is_reloaded=files.is_reloaded,
+            is_position_final=files.is_reloaded and self._aof.is_final,
+            position=files.reloaded_position
+            or Position(0 if entry is None else entry.timeline, 0 if is_empty else max(1, facts.history_bytes)),
             history=() if entry is None else (Branch(entry.parent, entry.switch),),
             upstream=self._nodes.get((link.host, link.port), UNKNOWN_UPSTREAM) if link is not None and has_upstream else None,
             receiving=link is not None and has_upstream and (link.is_up or link.is_syncing),
-            sealed=self._is_sealed(),
+            sealed=files.is_sealed,
             replication_id="" if is_empty else facts.replication_id,
             replicas=tuple(
                 Replica(members[replica.address], replica.is_online, replica.offset_bytes, is_sync=False)
@@ -204,27 +223,45 @@ class RedisReader:
             unknown_replicas=unexpected_replicas((replica.address for replica in facts.replicas), members),
         )
 
-    # ------------------------------------------------------------------ queries and processes
+    # ------------------------------------------------------------------ queries and files
 
     async def info(self, timeout_s: float) -> str:
         """Return the reply to INFO. Raises ProbeFailed."""
         return await self._connection.execute(timeout_s, "INFO")
 
-    def _find_server(self) -> Process | None:
-        require_access(self._instance.owner_uid)
-        return find_server(self._instance.data_dir)
+    async def _poll_files(self, process: Process | None, facts: RedisFacts | None, timeout_s: float) -> None:
+        """Update `files`. During a stall, a primary that remains one keeps the last ones, and any other state raises DiskStalled."""
+        primary_id = facts.replication_id if facts is not None and facts.role is Role.MASTER else ""
+        try:
+            self.files = await self._disk.read(partial(self._read_files, process, facts), timeout_s)
+        except DiskStalled:
+            if not primary_id or primary_id != self._primary_id:
+                raise
+        self._primary_id = primary_id
 
-    def _oldest_process_age_s(self) -> float | None:
-        if not (pids := service_pids(str(self._instance.data_dir), self._instance.owner_uid)):
-            require_no_hidden_redis(self._instance)
-        return oldest_age_s(pids)
+    async def _read_files(self, process: Process | None, facts: RedisFacts | None) -> RedisFiles:
+        files = await in_thread(self._read_configuration, process, facts)
+        if process is None or facts is None:
+            return files
+        entry = await self._timeline_of(facts)
+        if entry is None and facts.has_keys and facts.unappended_bytes is not None:
+            return replace(files, is_reloaded=True, reloaded_position=await self._aof.position(process, facts))
+        return replace(files, entry=entry)
 
-    def _is_sealed(self) -> bool:
+    def _read_configuration(self, process: Process | None, facts: RedisFacts | None) -> RedisFiles:
+        instance = self._instance
+        if process is not None and facts is not None and facts.role is Role.REPLICA:
+            record_replica(instance.data_dir, process)
+        has_seal = False
+        is_append_only = self.files.is_append_only if facts is None else facts.aof_buffer_bytes is not None
         with contextlib.suppress(ActionError):
-            return is_sealed(self._instance.config_file)
-        return False
+            has_seal = is_sealed(instance.config_file)
+            if facts is None:
+                is_append_only = read_persistence(instance).is_append_only
+        return RedisFiles(Path(os.path.realpath(instance.data_dir)), has_seal, is_append_only)
 
     async def close(self) -> None:
+        await self._disk.close()
         await self._connection.close()
 
 

@@ -5,6 +5,7 @@ import os
 import pwd
 import struct
 import subprocess
+import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
@@ -14,15 +15,19 @@ from typing import Any, cast
 
 import pytest
 
+from actions.base import ActionError
 from actions.postgres.instance import Upstream
+from actions.postgres.offline import ControlState, OfflineFacts
 from agent.decision.lease import Position
 from agent.decision.view import Branch, ServiceState
+from agent.engines import local_server
 from agent.engines.postgres import reader as postgres_reader
-from agent.engines.postgres.reader import PAUSED, OfflineStatus, PostgresReader, parse_sync_names
+from agent.engines.postgres import server_files
+from agent.engines.postgres.reader import PAUSED, PostgresReader, parse_sync_names
 from checks.network import ProbeFailed, Reason
 from checks.postgres.client import Connection
 from checks.postgres.facts import PostgresFacts, ReceiverFacts, ReplicaFacts
-from tests.polling import WAIT_LIMIT_S
+from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.unit.actions.examples import instance
 from tests.unit.agent.reporting.samples import ManualClock
 
@@ -42,7 +47,7 @@ FACTS = PostgresFacts(
     default_read_only=False,
     sees_all=True,
 )
-OFFLINE = OfflineStatus(Position(2, 480), (Branch(1, 90),), "7")
+OFFLINE = OfflineFacts(ControlState.IN_PRODUCTION, "7", timeline=2, at_least_lsn=480)
 
 
 @dataclass
@@ -52,7 +57,7 @@ class FakeServer:
     data_dir: Path
     answer: PostgresFacts | Exception = FACTS
     oldest_process_age_s: float | None = None
-    offline: OfflineStatus = OFFLINE
+    offline: OfflineFacts | ActionError = OFFLINE
     offline_reads: int = 0
     newest_timeline: int = 0
     is_started_by_agent: bool | None = True
@@ -66,10 +71,8 @@ class FakeServer:
     def __post_init__(self) -> None:
         upstreams = {name: Upstream(name, "127.0.0.1", 5433 if name == "pg2" else 1) for name in ("pg2", "pg3", "pg4")}
         self.reader = PostgresReader(instance(node="pg1", data_dir=self.data_dir), upstreams, lambda _: self.warning, self.clock)
-        for name in ("_connect", "minimum_settings", "_read_files"):
+        for name in ("_connect", "minimum_settings"):
             setattr(self.reader, name, getattr(self, name))
-        self.reader._oldest_process_age_s = lambda: self.oldest_process_age_s
-        self.reader._history = lambda t: (Branch(t - 1, 90),)
 
     async def _connect(self) -> Connection:
         if self.drops_next_connection:
@@ -84,8 +87,10 @@ class FakeServer:
     async def minimum_settings(self) -> dict[str, int]:
         return {"max_connections": 100, "max_wal_senders": 10}
 
-    async def _read_files(self) -> OfflineStatus:
+    async def read_offline(self, _instance):
         self.offline_reads += 1
+        if isinstance(self.offline, ActionError):
+            raise self.offline
         return self.offline
 
     def start(self) -> int:
@@ -94,6 +99,10 @@ class FakeServer:
         self.process = subprocess.Popen(["/bin/sleep", "60"], cwd=self.data_dir)
         (self.data_dir / "postmaster.pid").write_text(f"{self.process.pid}\n{self.data_dir}\n")
         return self.process.pid
+
+    async def main_pid(self):
+        await self.reader.read(WAIT_LIMIT_S)
+        return self.reader.server.main_pid()
 
     def stop(self) -> None:
         if self.process is not None:
@@ -115,7 +124,11 @@ def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeServ
 
     monkeypatch.setattr(postgres_reader, "read_facts", read_facts)
     monkeypatch.setattr(postgres_reader, "read_integer_settings", read_integer_settings)
-    monkeypatch.setattr(postgres_reader, "reachable_timeline", lambda _, timeline, _lsn: max(timeline, fake_server.newest_timeline))
+    monkeypatch.setattr(local_server, "oldest_age_s", lambda _: fake_server.oldest_process_age_s)
+    monkeypatch.setattr(local_server, "MIN_DISK_TIMEOUT_S", WAIT_LIMIT_S)
+    monkeypatch.setattr(server_files, "read_offline", fake_server.read_offline)
+    monkeypatch.setattr(server_files, "read_history", lambda _, timeline: ((timeline - 1, 90),))
+    monkeypatch.setattr(server_files, "reachable_timeline", lambda _, timeline, _lsn: max(timeline, fake_server.newest_timeline))
     monkeypatch.setattr(postgres_reader, "was_started_by_agent", lambda *_: fake_server.is_started_by_agent)
     yield fake_server
     fake_server.stop()
@@ -125,68 +138,56 @@ def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeServ
 
 
 async def test_main_pid_is_the_process_in_the_pid_file_if_it_runs_in_the_data_directory(server: FakeServer, tmp_path: Path) -> None:
-    assert server.reader.main_pid() is None
+    assert await server.main_pid() is None
     pid = server.start()
-    assert server.reader.main_pid() == pid
+    assert await server.main_pid() == pid
     (tmp_path / "postmaster.pid").write_text(f"{os.getpid()}\n")
-    assert server.reader.main_pid() is None, "a process in another directory has reused the PID"
+    assert await server.main_pid() is None, "a process in another directory has reused the PID"
 
 
 @pytest.mark.parametrize("content", ["", "\n", "none\n", "-7\n", "999999999\n", "\udcff"])
 async def test_invalid_pid_file_gives_no_main_pid(server: FakeServer, tmp_path: Path, content: str) -> None:
     (tmp_path / "postmaster.pid").write_text(content, errors="surrogateescape")
-    assert server.reader.main_pid() is None
+    assert await server.main_pid() is None
 
 
-def test_zombie_postmaster_gives_no_main_pid(server: FakeServer) -> None:
+async def test_zombie_postmaster_gives_no_main_pid(server: FakeServer) -> None:
     server.start()
     assert server.process is not None
     server.process.kill()
-    os.waitid(os.P_PID, server.process.pid, os.WEXITED | os.WNOWAIT)
-    assert server.reader.main_pid() is None
+    await asyncio.to_thread(os.waitid, os.P_PID, server.process.pid, os.WEXITED | os.WNOWAIT)
+    assert await server.main_pid() is None
 
 
 # ---------------------------------------------------------------------------------------------------- stopped
 
 
-async def test_stopped_servers_files_are_read_once_and_cached_until_it_runs_again(server: FakeServer, tmp_path: Path) -> None:
-    for _ in range(2):
-        status = await server.reader.read(WAIT_LIMIT_S)
-        assert (status.state, status.position, status.history, status.system_identifier) == (ServiceState.DOWN, *offline_fields(OFFLINE))
-        assert (status.sealed, status.initialised) == (False, True)
-    assert server.offline_reads == 1
+async def test_stopped_server_has_the_position_in_its_files(server: FakeServer, tmp_path: Path) -> None:
+    status = await server.reader.read(WAIT_LIMIT_S)
+    assert (status.state, status.position, status.history) == (ServiceState.DOWN, Position(2, 480), (Branch(1, 90),))
+    assert (status.system_identifier, status.sealed, status.initialised) == ("7", False, True)
     (tmp_path / "standby.signal").touch()
     assert (await server.reader.read(WAIT_LIMIT_S)).sealed
-    server.start()
-    await server.reader.read(WAIT_LIMIT_S)
-    server.stop()
-    await server.reader.read(WAIT_LIMIT_S)
-    assert server.offline_reads == 2, "the server ran in between"
 
 
 async def test_data_directory_of_an_interrupted_rewind_counts_as_uninitialised(server: FakeServer) -> None:
     """Regression test: after an agent died at the end of a rewind, its member stayed down, because nothing triggered a new base backup."""
-    server.offline = OfflineStatus(None, (), None, initialised=False)
+    server.offline = OfflineFacts(ControlState.ABSENT)
     status = await server.reader.read(WAIT_LIMIT_S)
     assert (status.state, status.initialised, status.position) == (ServiceState.DOWN, False, None)
 
 
-def offline_fields(offline: OfflineStatus) -> tuple[object, ...]:
-    return offline.position, offline.history, offline.system_identifier
-
-
 async def test_unreadable_files_are_read_again_on_the_next_poll(server: FakeServer) -> None:
-    server.offline = OfflineStatus(None, (), None)
+    server.offline = ActionError("pg_controldata failed")
     assert (await server.reader.read(WAIT_LIMIT_S)).position is None
     server.offline = OFFLINE
-    assert (await server.reader.read(WAIT_LIMIT_S)).position == OFFLINE.position
+    assert (await server.reader.read(WAIT_LIMIT_S)).position == Position(2, 480)
 
 
 async def test_empty_data_directory_is_uninitialised(server: FakeServer, tmp_path: Path) -> None:
     (tmp_path / "PG_VERSION").unlink()
     status = await server.reader.read(WAIT_LIMIT_S)
     assert (status.state, status.initialised, status.sentence) == (ServiceState.DOWN, False, "the data directory is not initialised")
-    assert server.offline_reads == 0
 
 
 @pytest.mark.parametrize(
@@ -224,7 +225,7 @@ async def test_state_is_unknown_if_the_data_directory_is_unreadable(tmp_path: Pa
     fake_server = FakeServer(unreadable_dir / "data")
     with as_unprivileged_user():
         status = await fake_server.reader.read(WAIT_LIMIT_S)
-        assert fake_server.reader.main_pid() is None
+        assert fake_server.reader.server.main_pid() is None
     unreadable_dir.chmod(0o700)
     assert (status.state, "no permission" in status.sentence) == (ServiceState.UNKNOWN, True)
     assert status.unhealthy_reason == "", "a leader with that reason would step down"
@@ -498,7 +499,7 @@ async def test_crashed_primary_reports_at_least_its_last_observed_position(
     server.start()
     await server.reader.read(WAIT_LIMIT_S)
     server.stop()
-    server.offline = OfflineStatus(offline, (), "7")
+    server.offline = replace(OFFLINE, timeline=offline.timeline, at_least_lsn=offline.lsn)
     assert (await server.reader.read(WAIT_LIMIT_S)).position == expected
 
 
@@ -545,3 +546,53 @@ async def test_processes_have_a_moment_to_exit_after_a_clean_shutdown(server: Fa
     assert (view.state, view.is_stopping) == (first, first is ServiceState.STARTING)
     server.clock.instant = server.clock.instant.after(1.1)
     assert (await server.reader.read(WAIT_LIMIT_S)).state is ServiceState.CRASHED
+
+
+# ---------------------------------------------------------------------------------------------------- a stalled file system
+
+
+@contextmanager
+def stalled_files(server):
+    """Make the next read of the files hang, and expire at once."""
+    release = threading.Event()
+    read = server.reader._disk.read
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(server_files, "free_space", lambda _: release.wait(WAIT_LIMIT_S) and {})
+        patch.setattr(local_server, "MIN_DISK_TIMEOUT_S", 0)
+        patch.setattr(server.reader._disk, "read", lambda start, _timeout_s: read(start, 0.01))
+        yield
+    release.set()
+
+
+async def test_standby_has_no_position_while_its_files_stall_and_never_reports_the_late_ones(server):
+    server.start()
+    await server.reader.read(WAIT_LIMIT_S)
+    with stalled_files(server):
+        view = await server.reader.read(WAIT_LIMIT_S)
+        assert (view.state, view.position, view.sealed) == (ServiceState.UNKNOWN, None, False)
+        server.newest_timeline = 3
+
+    async def position():
+        return (await server.reader.read(WAIT_LIMIT_S)).position
+
+    assert await eventually_async(position) == Position(3, 500)
+
+
+async def test_primary_outlasts_a_stall_of_its_files_for_10_seconds_and_its_crash_is_seen(server):
+    server.answer = primary = replace(FACTS, in_recovery=False, receiver=None)
+    server.start()
+    before = await server.reader.read(WAIT_LIMIT_S)
+    with stalled_files(server):
+        assert await server.reader.read(WAIT_LIMIT_S) == before
+        assert await unhealthy_after_each(server, (9.9, primary), (0.1, primary)) == [False, True]
+
+        server.stop()
+        server.oldest_process_age_s = 60.0
+        assert (await server.reader.read(WAIT_LIMIT_S)).state is ServiceState.CRASHED
+        server.oldest_process_age_s = None
+        view = await server.reader.read(WAIT_LIMIT_S)
+        assert (view.state, view.position, view.is_waiting_for_disk) == (ServiceState.DOWN, before.position, True)
+
+        (server.data_dir / "global").mkdir()
+        (server.data_dir / "global" / "pg_control").write_bytes(struct.pack("=QIIi", 1, 1300, 0, 1))
+        assert (await server.reader.read(WAIT_LIMIT_S)).state is ServiceState.UNKNOWN, "a switchover needs the final position"

@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 import os
+import threading
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -14,12 +15,15 @@ from actions.redis.aof_position import AofPosition
 from actions.redis.files import HistoryEntry
 from agent.decision.lease import Position
 from agent.decision.view import Branch, ServiceState
+from agent.engines import local_server
+from agent.engines.local_server import Processes
+from agent.engines.redis import reader as redis_reader
 from agent.engines.redis.aof_position import AofTracker
 from agent.engines.redis.reader import RedisReader
 from checks.network import Failure, ProbeFailed, Reason
 from checks.redis.client import Refused
 from checks.redis.facts import RedisFacts
-from tests.polling import eventually_async
+from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.unit.actions.examples import redis
 from tests.unit.agent.node_harness import ShiftedClock
 
@@ -54,6 +58,12 @@ master_repl_offset:500
 parametrize = pytest.mark.parametrize
 
 
+@pytest.fixture(autouse=True)
+def sealed_files(monkeypatch):
+    monkeypatch.setattr(redis_reader, "is_sealed", lambda _: True)
+    monkeypatch.setattr(local_server, "MIN_DISK_TIMEOUT_S", WAIT_LIMIT_S)
+
+
 @dataclass
 class FakeServer:
     """Fakes what the reader observes: the server's process, its INFO output and its files."""
@@ -72,11 +82,12 @@ class FakeServer:
         self.reader = RedisReader(redis(Path("/nowhere")), {("192.0.2.1", 6379): "r1"}, self._resolve_timeline)
         self.reader.info = self._info
         self.reader._connection.execute = self._write
-        self.reader._find_server = lambda: self.process_id and Process(*self.process_id)
-        self.reader._oldest_process_age_s = lambda: self.oldest_process_age_s
-        self.reader._is_sealed = lambda: True
+        self.reader.server.processes = self._processes
         self.reader._aof = AofTracker(lambda *position: self.recorded_positions.append(position), lambda: self.aof_position, ShiftedClock())
         self.reader._acl_probe = SimpleNamespace(denied_command=self._denied_command)
+
+    async def _processes(self, _timeout_s):
+        return Processes(self.process_id and Process(*self.process_id), self.oldest_process_age_s)
 
     async def _info(self, timeout_s: float) -> str:
         assert timeout_s == 1.0
@@ -267,3 +278,20 @@ async def test_server_without_a_main_process_is_down_starting_or_crashed_by_its_
     server.process_id = (7, 70)
     await server.reader.read(1.0)
     assert server.reader.final_position is None
+
+
+async def test_only_a_primary_that_remains_one_outlasts_a_stall_of_its_files(monkeypatch):
+    server = FakeServer(MASTER_INFO, known_history={"bb": HistoryEntry("bb", 3, 2, 90)})
+    before = await server.reader.read(1.0)
+    release = threading.Event()
+    monkeypatch.setattr(redis_reader, "is_sealed", lambda _: release.wait(WAIT_LIMIT_S))
+    monkeypatch.setattr(local_server, "MIN_DISK_TIMEOUT_S", 0)
+
+    assert await server.reader.read(1.0) == before
+    for server.reply in (MASTER_INFO.replace(":bb", ":cc"), REPLICA_INFO):
+        view = await server.reader.read(1.0)
+        assert (view.state, view.position) == (ServiceState.UNKNOWN, None)
+    server.process_id = None
+    view = await server.reader.read(1.0)
+    assert (view.state, view.is_waiting_for_disk) == (ServiceState.DOWN, True)
+    release.set()

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from actions.base import ActionError
 from actions.dns.options import parse_server
-from actions.dns.records import DesiredSets, RecordKey, Records, RecordSets, first_difference
+from actions.dns.records import Delegated, DesiredSets, RecordKey, Records, RecordSets, first_difference
 from actions.endpoint import EndpointState
 from agent.toolkit.extras import install_command
 
@@ -24,10 +24,6 @@ MAX_SERVERS = 13
 
 Reader = Callable[[tuple[str, int], str, tuple[RecordKey, ...]], Awaitable[RecordSets]]
 """Reads record sets from a host and port, in a zone."""
-
-
-class Delegated(ActionError):
-    """The name belongs to a delegated subdomain, so resolvers ignore its records in this zone."""
 
 
 class NameServer(NamedTuple):

@@ -15,8 +15,7 @@ import dns.rdatatype
 import dns.tsig
 
 from actions.base import ActionError
-from actions.dns.name_servers import Delegated
-from actions.dns.records import RecordKey, Records, RecordSets, normalise_value
+from actions.dns.records import Delegated, RecordKey, Records, RecordSets, normalise_value
 from agent.toolkit.resolver import addresses_of
 from agent.toolkit.text import reason_of
 from agent.toolkit.waiting import gather_or_cancel

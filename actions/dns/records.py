@@ -8,6 +8,8 @@ from enum import StrEnum
 from ipaddress import ip_address
 from typing import Any, NamedTuple
 
+from actions.base import ActionError
+
 
 class RecordType(StrEnum):
     """The record types that quorate reads."""
@@ -116,3 +118,7 @@ def zone_file_values(kind: RecordType, records: Records) -> list[str]:
     """Return the values in zone file syntax."""
     template = {RecordType.TXT: '"{}"', RecordType.CNAME: "{}."}.get(kind, "{}")
     return [template.format(value) for value in sorted(records.values)]
+
+
+class Delegated(ActionError):
+    """The name belongs to a delegated subdomain, so resolvers ignore its records in this zone."""

@@ -34,11 +34,11 @@ from agent.coordination.coordinator import Coordinator
 from agent.coordination.measured import MeasuredCoordinator
 from agent.coordination.peers.keys import PeerKeyFile
 from agent.daemon.configuration_file import RELOAD_VARIABLE, fallback_for, save_copy, watch
-from agent.daemon.parts import Parts
 from agent.daemon.shutdown import Scope, shut_down
 from agent.daemon.state_lock import lock_state_directory
-from agent.daemon.wiring import open_coordinator, peers_of, tokens_of
 from agent.decision.event_kind import EventKind
+from agent.node.parts import Parts
+from agent.node.wiring import open_coordinator, peers_of, tokens_of
 from agent.reporting.events import EventLog
 from agent.reporting.log_setup import configure_logging
 from agent.reporting.metrics import Metrics
@@ -141,14 +141,14 @@ class App:
         So is a file without a group that this node leads.
         """
         from agent.daemon.leaving import abandoned_primaries  # noqa: PLC0415 - not before the first renewal
-        from agent.daemon.start_files import unusable_start_files  # noqa: PLC0415 - not before the first renewal
         from agent.engines.parts import parts_of  # noqa: PLC0415 - an engine's client library only when there is a group
+        from agent.node.start_files import unusable_start_files  # noqa: PLC0415 - not before the first renewal
 
         configuration, node = self._load(read_text(self._path))
         require_os_users(configuration, node)
         if problems := (*unusable_start_files(configuration, node), *abandoned_primaries(configuration, node)):
             raise ConfigurationError(problems)
-        for module in ("groups", "subsystems", "group_subsystems", "job_wiring"):
+        for module in ("groups", "subsystems", "group_subsystems"):
             importlib.import_module(f"agent.daemon.{module}")
         for name, group in configuration.groups.items():
             if not group.has_external_failover and (node in group.members or node in group.witnesses):
@@ -233,12 +233,12 @@ class App:
             watching = watch(self._path, lambda: parts.configuration_digest, self._reload_requested.set, is_rejected=has_fallen_back)
             tasks.append(asyncio.create_task(watching, name="watch the configuration"))
         try:
-            return await self._supervise(parts, reload_task)
+            return await self._supervise(parts, subsystems, reload_task)
         finally:
             for task in tasks:
                 task.cancel()
 
-    async def _supervise(self, parts: Parts, reload_task: asyncio.Task[None]) -> int:
+    async def _supervise(self, parts: Parts, subsystems: Subsystems, reload_task: asyncio.Task[None]) -> int:
         wake_ups = [self._stopping] if self._groups is None else [self._stopping, self._groups.watchdog_lost]
         while not self._stopping.is_set():
             events = {asyncio.create_task(event.wait()) for event in wake_ups}
@@ -254,8 +254,7 @@ class App:
                 if failure is not None:
                     log.error("agent.failed", group=name, reason=repr(failure))
                     return 70
-            if parts.jobs is not None:
-                parts.jobs.poll_markers()
+            subsystems.jobs.poll_markers()
             if self._groups is not None:
                 await self._groups.ensure_watchdog()
         return 0

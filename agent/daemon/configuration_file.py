@@ -52,7 +52,7 @@ def fallback_for(path: Path, environment: Mapping[str, str], node_option: str | 
     saved = _text_or_none(Path(copy)) if copy else None
     if not copy or saved is None or saved == _text_or_none(path):
         return None
-    from agent.daemon.start_files import unusable_start_files  # noqa: PLC0415 - an ordinary start does not need it
+    from agent.node.start_files import unusable_start_files  # noqa: PLC0415 - an ordinary start does not need it
 
     try:
         configuration = parse(read_text(path), str(path), environment, skip_plugins=True)

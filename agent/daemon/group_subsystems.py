@@ -22,16 +22,16 @@ from agent.daemon.group_status_service import GroupStatusService
 from agent.daemon.leaving import groups_to_leave, leave, release_from_watchdog
 from agent.daemon.reload_result import ReloadResult, write_result
 from agent.daemon.restarting import groups_with_a_short_lease
-from agent.daemon.wiring import peers_of
 from agent.decision.group import GroupSpec
 from agent.decision.view import EndpointView, ServiceState
 from agent.engines.contract import SettingsRefused, SupportsHealthChecks, SupportsSettings
 from agent.group.disk.state_directory import StateDirectory
 from agent.monitoring.availability.history import AvailabilityHistory
 from agent.monitoring.check_report import notify_service
+from agent.node.wiring import peers_of
 from agent.operations.groups import GroupOperations
 from agent.preconditions.definition import RunningAgent
-from agent.preconditions.group_runner import GroupPreconditionRunner
+from agent.preconditions.runner import PreconditionRunner
 from agent.reporting.group_reporter import report_endpoint_event
 from agent.routing.connection_lists import ConnectionUpdate, UpdateReply
 from agent.routing.endpoint_builder import local_endpoints
@@ -55,7 +55,7 @@ class GroupSubsystems:
         parts = self._parts = agent.parts
         self._agent = agent
         self._state_dir = state_dir
-        self.preconditions = GroupPreconditionRunner(agent)
+        self.preconditions = PreconditionRunner(agent)
         self.operations = GroupOperations(parts.clock, parts.coordinator, parts.audit, parts.groups, parts.sentinel_groups)
         self.status = GroupStatusService(
             parts.node,

@@ -16,7 +16,6 @@ from agent.configuration.model import Configuration, Group, RemoteFence
 from agent.configuration.routing import commands_of
 from agent.coordination.host_identity import describe_host
 from agent.coordination.two_sites import ActiveSiteCoordinator
-from agent.daemon.parts import Parts
 from agent.decision.command import Resource
 from agent.decision.event_kind import EventKind
 from agent.decision.group import FenceLayer, GroupSpec
@@ -37,6 +36,7 @@ from agent.group.fences.watchdog_client import WatchdogClient
 from agent.group.fences.watchdog_settings import may_start_watchdog, needs_watchdog, watchdog_device
 from agent.group.loop import GroupLoop, LoopCallbacks
 from agent.group.runtime_state import GroupRuntimeState
+from agent.node.parts import Parts
 from agent.reporting.group_reporter import GroupReporter
 from agent.routing.hooks import HookSpec
 from agent.routing.vip_builder import build_vips

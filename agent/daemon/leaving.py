@@ -14,13 +14,13 @@ from actions.base import ActionError
 from agent.configuration.engine_section import postgres_of
 from agent.configuration.model import Configuration
 from agent.coordination.deletion import delete_keys
-from agent.daemon.parts import Parts
 from agent.decision.election.quorum import is_fresh
 from agent.decision.lease import group_prefix, history_prefix, member_key
 from agent.engines.parts import parts_of
 from agent.group.disk.state_directory import StateDirectory
 from agent.group.fences.kernel_lease import remove_stale_rules
 from agent.group.loop import GroupLoop
+from agent.node.parts import Parts
 from agent.toolkit.errors import ConfigurationError, CoordinationError, WatchdogError
 from agent.toolkit.files import StorageError
 from agent.toolkit.threads import in_thread

@@ -15,13 +15,13 @@ from agent.configuration.host_needs import missing_users_and_files
 from agent.configuration.loader import parse, read_text
 from agent.configuration.model import Configuration
 from agent.configuration.restart_only import RestartNeeded, refuse_restart_only
-from agent.daemon.start_files import unusable_start_files
+from agent.configuration.tokens import load_tokens
 from agent.decision.group import GroupSpec
 from agent.monitoring.catalogue import catalogue_of
 from agent.monitoring.scheduler import ScheduledCheck
+from agent.node.start_files import unusable_start_files
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.threads import JobTimeout, Ticket, Worker
-from agent.web.tokens import load_tokens
 from checks.loading import is_plugin
 
 if TYPE_CHECKING:

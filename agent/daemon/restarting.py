@@ -10,8 +10,8 @@ from agent.configuration.group_spec import coordinator_sites
 from agent.configuration.model import Configuration
 from agent.configuration.restart_only import RestartNeeded
 from agent.coordination.same_store import require_same_store
-from agent.daemon.parts import Parts
-from agent.daemon.wiring import open_coordinator
+from agent.node.parts import Parts
+from agent.node.wiring import open_coordinator
 from agent.toolkit.errors import ConfigurationError, CoordinationError
 
 if TYPE_CHECKING:

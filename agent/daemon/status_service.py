@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -83,7 +83,6 @@ class StatusService:
             gates.overviews.build_local_overview = self._local_overview
             gates.uptime.local_part = history.part
         self.job_service: Jobs | None = None
-        self.load_jobs: Callable[[], Awaitable[Jobs]] | None = None
         self.traffic: Traffic | None = None
         self.preconditions: PreconditionRunner | None = None
 
@@ -193,5 +192,5 @@ class StatusService:
         return self._audit
 
     async def jobs(self) -> JobControl:
-        assert self.load_jobs is not None
-        return await (await self.load_jobs()).control()
+        assert self.job_service is not None
+        return await self.job_service.control()

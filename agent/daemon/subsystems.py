@@ -18,12 +18,13 @@ from agent.configuration.loader import digest_of
 from agent.configuration.restart_only import RestartNeeded
 from agent.coordination.peers.signing import PeerVerifier
 from agent.daemon.configuration_file import Fallback, save_copy
-from agent.daemon.parts import Parts
 from agent.daemon.reload_result import ReloadResult, write_result
 from agent.daemon.reloading import FileReader, report_refusal
 from agent.daemon.restarting import require_same_state
 from agent.daemon.status_service import StatusService
 from agent.decision.severity import SKIPPED
+from agent.jobs.host import Host
+from agent.jobs.service import Jobs
 from agent.monitoring.availability.history import AvailabilityHistory
 from agent.monitoring.catalogue import catalogue_of
 from agent.monitoring.check_report import count_run, note_change
@@ -31,11 +32,14 @@ from agent.monitoring.gates import GateKeeper
 from agent.monitoring.heartbeats import Heartbeats
 from agent.monitoring.scheduler import CheckState, ScheduledCheck, Scheduler
 from agent.monitoring.silences import Silences
+from agent.node.parts import Parts
 from agent.notifications.notifications import Notifications
+from agent.operations.groups import GroupOperations
 from agent.preconditions.definition import RunningAgent
 from agent.preconditions.runner import PreconditionRunner
 from agent.remediation.remediations import Remediations
 from agent.reporting.metrics import CheckKey
+from agent.reporting.status import GroupStatus, StatusDocument
 from agent.toolkit.background_import import import_in_thread
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.system.open_files import raise_open_files_limit
@@ -49,7 +53,6 @@ from agent.web.source import NoGroups, Sources
 
 if TYPE_CHECKING:
     from agent.daemon.group_subsystems import GroupSubsystems
-    from agent.jobs.service import Jobs
     from agent.monitoring.worker.pool import WorkerPool
 
 log = structlog.get_logger()
@@ -76,7 +79,12 @@ class Subsystems:
         self._remediations = Remediations(*shared_args, parts.groups, parts.sentinel_groups, self._silences)
         self._notifications = Notifications(*shared_args, parts.metrics, parts.directory)
         self._traffic = Traffic(TrafficContext(*shared_args, parts.directory))
-        agent = RunningAgent(parts, self._scheduler, configuration_path, environment, lambda: self._history.save_error)
+        self._operations = GroupOperations(parts.clock, parts.coordinator, parts.audit, parts.groups, parts.sentinel_groups)
+        self.jobs = self._build_jobs()
+        parts.jobs_status = lambda: self.jobs.status
+        agent = RunningAgent(
+            parts, self._scheduler, configuration_path, environment, lambda: self._history.save_error, self.jobs.backup_problem
+        )
         self._groups = None if build_groups is None else build_groups(agent)
         self._preconditions = PreconditionRunner(agent) if self._groups is None else self._groups.preconditions
         self._access = Access(parts.tokens, private=parts.configuration.api.private)
@@ -86,6 +94,18 @@ class Subsystems:
         self._workers: WorkerPool | None = None
         """The pool that runs the checks. None on a node that is in no group, where checks run in the agent itself."""
         self._serving: RunningServer | None = None
+
+    def _build_jobs(self) -> Jobs:
+        parts = self._parts
+        shared_args = (parts.node, parts.incarnation, parts.clock, parts.coordinator, parts.audit, parts.directory, parts.configuration)
+        return Jobs(Host(*shared_args, self._operations, parts.groups, self._document, self._group_status, self._traffic.splits))
+
+    def _document(self) -> StatusDocument:
+        """Return the status, for the subsystems that also contribute to it and are therefore built before its service."""
+        return self._status.status()
+
+    def _group_status(self, name: str) -> GroupStatus | None:
+        return self._status.group(name)
 
     def _build_status(self) -> StatusService:
         parts = self._parts
@@ -104,7 +124,7 @@ class Subsystems:
             notifications=self._notifications,
             silences=self._silences.active,
         )
-        status.load_jobs = self._load_jobs
+        status.job_service = self.jobs
         status.traffic = self._traffic
         status.preconditions = self._preconditions
         return status
@@ -155,20 +175,6 @@ class Subsystems:
         self._reload_errors[:] = [fallback.sentence]
         self._parts.metrics.reloaded(self._parts.clock.wall_s(), is_applied=False)
 
-    async def _needs_jobs(self) -> bool:
-        """Return whether a job can concern this node, or an earlier one has left something to clean up."""
-        if self._parts.jobs is not None or self._groups is not None or self._traffic.splits:
-            return True
-        return await in_thread(lambda: any(self._parts.directory.glob("jobs/*.json")))
-
-    async def _load_jobs(self) -> Jobs:
-        await import_in_thread("agent.daemon.job_wiring")
-        from agent.daemon.job_wiring import build_jobs  # noqa: PLC0415 - only if jobs are needed or requested
-
-        if self._parts.jobs is None:
-            self._parts.jobs = self._status.job_service = build_jobs(self._parts, self._status, self._traffic)
-        return self._parts.jobs
-
     async def _apply_configuration(self, catalogue: tuple[ScheduledCheck, ...]) -> None:
         parts = self._parts
         self._silences.reconfigure(parts.configuration)
@@ -181,9 +187,7 @@ class Subsystems:
         await self._gates.reconfigure(parts.configuration)
         await self._traffic.reconfigure(parts.configuration)
         await asyncio.gather(self._remediations.reconfigure(parts.configuration), self._notifications.reconfigure(parts.configuration))
-        if await self._needs_jobs():
-            jobs = await self._load_jobs()
-            await jobs.reconfigure(parts.configuration)
+        await self.jobs.reconfigure(parts.configuration)
         await self._preconditions.reconfigure(parts.configuration)
         parts.metrics.reloaded(parts.clock.wall_s(), is_applied=True)
 
@@ -238,10 +242,9 @@ class Subsystems:
 
     async def stop(self) -> None:
         """Stop all subsystems, the HTTP server first. This also works after a start that failed halfway."""
-        jobs = self._parts.jobs
         if self._serving is not None:
             await self._serving.close()
-        await asyncio.gather(self._remediations.stop(), self._notifications.stop(), *([] if jobs is None else [jobs.stop()]))
+        await asyncio.gather(self._remediations.stop(), self._notifications.stop(), self.jobs.stop())
         await asyncio.gather(self._traffic.stop(), self._gates.stop(), self._silences.stop(), self._preconditions.stop())
         await asyncio.gather(self._scheduler.close(), self._history.close())
         if self._groups is not None:

@@ -1,7 +1,7 @@
 """Finds the preconditions in definitions/, and selects those that apply to a node.
 
 A module whose name begins with an engine, a coordinator or `vip` is imported only if the node has such a thing. It may import a client
-library. Those in `MODULE_SUBJECTS` are imported only on a node that is in a group, or only by `doctor`.
+library.
 """
 
 from __future__ import annotations
@@ -17,8 +17,7 @@ from agent.preconditions.definition import Context, Precondition, RunningAgent, 
 from agent.reporting.status import StatusDocument
 from agent.toolkit.clock import Clock
 
-OPTIONAL_SUBJECTS = frozenset({"postgres", "redis", "service", "sentinel", "consul", "etcd", "vip", "group", "doctor"})
-MODULE_SUBJECTS = dict.fromkeys(("comparisons", "failsafe", "promotion", "routing"), "group") | {"dns_takeover": "doctor"}
+OPTIONAL_SUBJECTS = frozenset({"postgres", "redis", "service", "sentinel", "consul", "etcd", "vip"})
 
 
 def all_preconditions(subjects: Collection[str] = OPTIONAL_SUBJECTS) -> tuple[Precondition, ...]:
@@ -29,7 +28,7 @@ def all_preconditions(subjects: Collection[str] = OPTIONAL_SUBJECTS) -> tuple[Pr
 def _modules() -> Iterator[tuple[str, str]]:
     """Yield the optional subject, or an empty string, and the name of each module."""
     for module in pkgutil.iter_modules(definitions.__path__):
-        subject = MODULE_SUBJECTS.get(module.name, module.name.partition("_")[0])
+        subject = module.name.partition("_")[0]
         yield subject if subject in OPTIONAL_SUBJECTS else "", module.name
 
 
@@ -50,12 +49,12 @@ def applicable(
     Without a node, only the file is tested, and whatever `doctor` examines if there are `statuses`.
     """
     subjects = {
-        name: {"", "group", group.engine, *(["vip"] if vips_of(group) else [])}
+        name: {"", group.engine, *(["vip"] if vips_of(group) else [])}
         for name, group in configuration.groups.items()
         if node in group.members or node in group.witnesses
     }
     cluster = configuration.coordination.cluster
-    shared = {"", "" if cluster is None else cluster.kind, "" if statuses is None else "doctor"}
+    shared = {"", "" if cluster is None else cluster.kind}
     selected = []
     for subject, module in _modules():
         groups = [name for name in subjects if subject in subjects[name] | shared]

@@ -14,7 +14,7 @@ from agent.configuration.sections.coordination import Cluster
 from agent.coordination.cluster.coordinator import ClusterCoordinator, Voter
 from agent.coordination.measured import MeasuredCoordinator
 from agent.coordination.permissions import check_permissions
-from agent.daemon.wiring import open_coordinator
+from agent.node.wiring import open_coordinator
 from agent.preconditions.certificates import HANDSHAKE_ERRORS, expiry, no_handshake, served_certificate
 from agent.preconditions.definition import Context, Observation, failed, unknown
 from agent.toolkit.errors import CoordinationError, CoordinationRefused

@@ -21,8 +21,8 @@ from agent.toolkit.clock import Clock
 from agent.toolkit.threads import in_thread
 
 if TYPE_CHECKING:
-    from agent.daemon.parts import Parts
     from agent.monitoring.scheduler import Scheduler
+    from agent.node.parts import Parts
     from agent.reporting.status import StatusDocument
 
 T = TypeVar("T")
@@ -61,6 +61,8 @@ class RunningAgent:
     environment: Mapping[str, str]
     history_error: Callable[[], str]
     """Returns why the history of availability was not saved, if the last attempt failed."""
+    backup_problem: Callable[[str], str | None]
+    """Returns why this member could not archive a group's WAL, or None if that has not been tested."""
 
 
 @dataclass(slots=True)

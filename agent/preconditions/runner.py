@@ -1,4 +1,4 @@
-"""Repeats the tests of one node's preconditions in its agent. group_runner.py adds what a node in a group needs.
+"""Repeats the tests of one node's preconditions in its agent, and gives the results to the groups' heartbeats.
 
 Each test has its own task, so one that hangs delays no other.
 """
@@ -6,13 +6,19 @@ Each test has its own task, so one that hangs delays no other.
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 
 from agent.configuration.model import Configuration
+from agent.decision.election.fitness import planned_change
 from agent.decision.event_kind import EventKind
 from agent.decision.preconditions import PreconditionResult, PreconditionState
 from agent.decision.severity import Severity
+from agent.decision.view import View
+from agent.engines.contract import SupportsSettings
 from agent.preconditions.catalogue import applicable
 from agent.preconditions.definition import DEFAULT_INTERVAL_S, RunningAgent, Scope
+from agent.preconditions.login_requests import LoginRequests
+from agent.preconditions.results import report_of
 from agent.preconditions.testing import Tester
 from agent.toolkit.threads import in_thread
 from agent.toolkit.waiting import cancel_and_wait
@@ -32,6 +38,10 @@ class PreconditionRunner:
         self._parts = agent.parts
         self._testers: list[Tester] = []
         self._tasks: list[asyncio.Task[None]] = []
+        self._changes: dict[str, tuple[str, asyncio.Task[None]]] = {}
+        """For each group, the last planned change of leader, and the task that repeats the tests for it."""
+        self._tested_for: dict[str, str] = {}
+        self._login_requests: dict[str, LoginRequests] = {}
 
     async def reconfigure(self, configuration: Configuration) -> None:
         """Start the tests that apply to the configuration. Those that applied before keep their results until they have run again."""
@@ -47,9 +57,52 @@ class PreconditionRunner:
             for tester in testers
             if tester.precondition.scope is not Scope.COMPARISON
         ]
+        for tester in self._testers:
+            self._answer_login_requests(tester)
+        for name, loop in self._parts.groups.items():
+            loop.on_view = partial(self._on_view, name)
+        self._publish()
+
+    def _answer_login_requests(self, tester: Tester) -> None:
+        group = tester.context.group_name
+        if tester.precondition.on_request is not None and group not in self._login_requests:
+            requests = self._login_requests[group] = LoginRequests(tester.context, tester.precondition.on_request, self._publish)
+            service: object = self._parts.groups[group].context.service
+            if isinstance(service, SupportsSettings):
+                service.ask_other_nodes = requests.ask
 
     async def stop(self) -> None:
-        await cancel_and_wait(*self._tasks, timeout_s=STOP_TIMEOUT_S)
+        """Stop the tests. The heartbeats keep their last results."""
+        for loop in self._parts.groups.values():
+            loop.on_view = None
+        await cancel_and_wait(*self._tasks, *(task for _, task in self._changes.values()), timeout_s=STOP_TIMEOUT_S)
+        for requests in self._login_requests.values():
+            await requests.close()
+
+    def compare(self, group: str) -> tuple[PreconditionResult, ...]:
+        """Run the group's comparisons, and return this node's results for the group and for the node as a whole."""
+        for tester in self._testers:
+            if tester.precondition.scope is Scope.COMPARISON and tester.context.group_name == group:
+                tester.compare()
+        return tuple(result for result in self.results() if result.group in ("", group))
+
+    def _on_view(self, group: str, view: View) -> None:
+        if group in self._login_requests:
+            self._login_requests[group].on_view(view)
+        change = planned_change(view)
+        last_change, task = self._changes.get(group, ("", None))
+        if change and change != last_change:
+            if task is not None:
+                task.cancel()
+            self._changes[group] = change, asyncio.create_task(self._test_successor(group, change), name="test the successor")
+
+    async def _test_successor(self, group: str, change: str) -> None:
+        testers = (
+            tester for tester in self._testers if tester.precondition.rules_out_successor and tester.context.group_name in ("", group)
+        )
+        await asyncio.gather(*(self._test(tester, counts_at_once=True) for tester in testers))
+        self._tested_for[group] = change
+        self._publish()
 
     def results(self) -> tuple[PreconditionResult, ...]:
         """Return all results of this node. A group's comparisons are as recent as its last status."""
@@ -79,7 +132,10 @@ class PreconditionRunner:
             self._parts.audit.note(EventKind.PRECONDITION_CHANGED, result.group or None, None, sentence, **fields)
 
     def _publish(self) -> None:
-        """Share the changed results with the other nodes. Outside a group, none needs them."""
+        published = [result for tester in self._testers if tester.precondition.scope.is_published for result in tester.results]
+        for name, loop in self._parts.groups.items():
+            report = report_of((result for result in published if result.group in ("", name)), self._tested_for.get(name, ""))
+            loop.set_preconditions(self._login_requests[name].added_to(report) if name in self._login_requests else report)
 
 
 def _interval_s(tester: Tester) -> float:

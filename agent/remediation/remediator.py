@@ -35,6 +35,7 @@ from agent.coordination.remediation_runs import (
 from agent.coordination.watch import Then, watch
 from agent.decision.event_kind import EventKind
 from agent.decision.transaction import Operation, Verb
+from agent.monitoring.alertmanagers import fetch_open_alerts
 from agent.monitoring.gates import GateKeeper
 from agent.monitoring.silences import Silences
 from agent.operations.groups import GroupOperations
@@ -52,7 +53,6 @@ from agent.policies.remediation import (
     evaluate,
 )
 from agent.policies.step_assignment import StepAssignment, assign_step
-from agent.remediation.alertmanagers import fetch_open_alerts
 from agent.remediation.intake import match_alerts_cooperatively
 from agent.remediation.steps import execute_step
 from agent.reporting.events import EventLog

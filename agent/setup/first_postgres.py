@@ -18,11 +18,11 @@ from agent.configuration.engine_section import postgres_of
 from agent.configuration.model import Configuration, Group
 from agent.configuration.sections.instances import Postgres
 from agent.coordination.values import ConsentValue, decode
-from agent.daemon.wiring import open_coordinator
 from agent.decision.lease import bootstrap_key, group_prefix, lease_key
 from agent.decision.transaction import Entry
 from agent.engines.instances import login_of
 from agent.engines.postgres.settings import instance_and_upstreams
+from agent.node.wiring import open_coordinator
 from agent.setup import postgres_roles
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import CoordinationError, QuorateError, UsageError

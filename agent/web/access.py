@@ -27,8 +27,8 @@ from urllib.parse import urlsplit
 
 from aiohttp import web
 
+from agent.configuration.tokens import Bearer, Role, TokenFile
 from agent.web.local_peer import is_loopback, uid_of_peer
-from agent.web.tokens import Bearer, Role, TokenFile
 
 _PROXY_HEADERS = ("Forwarded", "X-Forwarded-For", "X-Real-IP", "Via")
 

@@ -134,9 +134,6 @@ EDGES = {
     "agent.cli": ("agent.__main__",),
 }
 """Which packages may import each outermost package. The daemon imports the web server, and the command line imports the daemon."""
-SHARED_EDGE_MODULES = ("agent.daemon.parts", "agent.daemon.start_files", "agent.daemon.wiring")
-"""The modules of those packages that ALLOWED_IMPORTS alone restricts."""
-
 
 ALLOWED_IMPORTS: Mapping[str, str] = {
     "watchdog": "",
@@ -148,7 +145,7 @@ ALLOWED_IMPORTS: Mapping[str, str] = {
     "configuration": "toolkit checks actions decision policies",
     "coordination": "toolkit checks decision policies",
     "routing": "toolkit actions decision configuration",
-    "monitoring": "toolkit checks decision policies configuration coordination reporting",
+    "monitoring": "toolkit checks actions decision policies configuration coordination reporting",
     "reporting": "toolkit checks actions decision policies coordination",
     "engines": "watchdog toolkit checks actions decision configuration coordination routing reporting",
     "web": "toolkit checks decision policies configuration coordination routing monitoring reporting",
@@ -156,16 +153,15 @@ ALLOWED_IMPORTS: Mapping[str, str] = {
     "traffic": "toolkit actions decision policies configuration coordination monitoring reporting",
     "group": "toolkit watchdog actions decision configuration coordination routing engines",
     "operations": "toolkit decision configuration coordination reporting engines group",
+    "node": "toolkit configuration coordination reporting engines group",
     "simulation": "toolkit watchdog actions decision coordination routing engines group",
     "notifications": "toolkit checks actions decision policies configuration coordination monitoring reporting",
     "remediation": "toolkit checks actions decision policies configuration coordination monitoring reporting engines group operations",
     "jobs": (
-        "watchdog toolkit checks actions decision policies configuration coordination reporting engines traffic group operations daemon"
+        "watchdog toolkit checks actions decision policies configuration coordination reporting engines traffic group operations node"
     ),
-    "preconditions": (
-        "toolkit checks actions decision configuration coordination routing monitoring reporting engines group remediation daemon"
-    ),
-    "setup": "watchdog toolkit actions decision configuration coordination engines jobs daemon",
+    "preconditions": ("toolkit checks actions decision configuration coordination routing monitoring reporting engines group node"),
+    "setup": "watchdog toolkit actions decision configuration coordination engines jobs node",
 }
 """What each directory may import besides itself. The command line and the daemon connect them all."""
 
@@ -206,8 +202,6 @@ def layer_violations(module: Module) -> Iterator[str]:
 def edge_violations(module: Module) -> Iterator[str]:
     """Yield a message for each import of a module in EDGES by a package that is not allowed to use it."""
     for node, name in code.imports(module):
-        if any(is_within(name, shared) for shared in SHARED_EDGE_MODULES):
-            continue
         for edge, allowed in EDGES.items():
             if is_within(name, edge) and not any(is_within(module.name, package) for package in (edge, *allowed)):
                 yield f"{module.location(node)}: {name} is only for {' and '.join(allowed)}"
@@ -286,8 +280,16 @@ def test_every_layer_exists() -> None:
     ] == []
 
 
+def test_directories_form_layers_below_the_daemon() -> None:
+    graph = {directory: allowed.split() for directory, allowed in ALLOWED_IMPORTS.items()}
+    assert set(graphlib.TopologicalSorter(graph).static_order()) == set(graph)
+    assert {directory_of(module.name) for module in code.modules(*code.PRODUCT)} - set(graph) == {"", "__main__", "cli", "daemon", "public"}
+
+
 def test_product_has_no_import_cycle():
-    """Late imports and those for types count too."""
-    modules = code.modules(*code.PRODUCT)
-    graph = {module.name: {name for _, name in code.imports(module)} - {module.name} for module in modules}
+    """Late imports, those by name and those for types count too."""
+    graph = {}
+    for module in code.modules(*code.PRODUCT):
+        by_name = re.findall(r'import_(?:module|in_thread)\("([\w.]+)"', module.text)
+        graph[module.name] = {*by_name, *(name for _, name in code.imports(module))} - {module.name}
     assert set(graph) <= set(graphlib.TopologicalSorter(graph).static_order())

@@ -101,7 +101,7 @@ def _report_sites(file: Path, configuration: Configuration, *, queries_servers: 
 async def _coordinator_servers(configuration: Configuration) -> tuple[str, ...]:
     """Return the coordinator's servers, or an empty tuple if it is unreachable, which a precondition reports."""
     from agent.coordination.cluster.coordinator import ClusterCoordinator  # noqa: PLC0415
-    from agent.daemon.wiring import open_coordinator  # noqa: PLC0415 - slow, and not always needed
+    from agent.node.wiring import open_coordinator  # noqa: PLC0415 - slow, and not always needed
 
     with contextlib.suppress(CoordinationError, ConfigurationError):
         coordinator = await open_coordinator(configuration, SystemClock())

@@ -14,9 +14,9 @@ from actions.base import ActionError
 from agent.configuration.model import Configuration
 from agent.coordination.coordinator import Coordinator
 from agent.coordination.values import decode, encode
-from agent.daemon.wiring import open_coordinator
 from agent.decision.transaction import Operation, Verb
 from agent.engines.redis.backups import RedisBackups, restic_of
+from agent.node.wiring import open_coordinator
 from agent.reporting.backup_status import RepositoryStatus
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import QuorateError

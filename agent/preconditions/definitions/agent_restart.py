@@ -12,8 +12,8 @@ from agent.configuration.engine_section import seen_from
 from agent.configuration.host_needs import require_os_users
 from agent.configuration.loader import digest_of, parse, read_text
 from agent.configuration.model import Configuration
-from agent.daemon.start_files import Need, StartFile, start_files
 from agent.decision.severity import Severity
+from agent.node.start_files import Need, StartFile, start_files
 from agent.preconditions.definition import Context, Observation, Scope, failed, passed, precondition
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.reloading_files import signature_of

@@ -16,7 +16,7 @@ from agent.configuration.postgres_settings import durability_risk, lacks_address
 from agent.configuration.references.gate_references import needs_in
 from agent.decision.group import Durability, FenceLayer
 from agent.decision.severity import Severity
-from agent.preconditions.catalogue import OPTIONAL_SUBJECTS, all_preconditions
+from agent.preconditions.catalogue import all_preconditions
 from agent.preconditions.definition import Context, Observation, Scope, failed, precondition
 from agent.toolkit.text import clean
 from agent.toolkit.units import format_duration
@@ -31,10 +31,9 @@ def accepted_names(context: Context) -> Iterator[Observation]:
     configuration = context.configuration
     engines = {group.engine for group in configuration.groups.values()}
     for index, entry in enumerate(configuration.preconditions.accept):
-        for subjects in ((), {"group", "doctor", *engines}, OPTIONAL_SUBJECTS):  # each imports more than the one before
-            names = [known.name for known in all_preconditions(subjects)]
-            if entry.name in names:
-                break
+        names = [known.name for known in all_preconditions(engines)]
+        if entry.name not in names:  # this may import the client library of another engine
+            names = [known.name for known in all_preconditions()]
         for key, value, known in (
             ("name", entry.name, names),
             ("node", entry.node, configuration.nodes),

@@ -19,8 +19,8 @@ from agent.configuration.notification_files import notification_file_problems
 from agent.configuration.parsing.document import Path as Place
 from agent.configuration.parsing.document import dotted_path
 from agent.configuration.sections.instances import Postgres, Redis
-from agent.daemon.start_files import start_files
 from agent.decision.severity import Severity
+from agent.node.start_files import start_files
 from agent.preconditions.definition import Context, Observation, Scope, failed, precondition
 from agent.toolkit.files import is_locked
 from agent.toolkit.system.redis_programs import find_server_program

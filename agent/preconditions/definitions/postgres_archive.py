@@ -23,8 +23,7 @@ from agent.preconditions.definition import Context, Observation, Scope, failed, 
 async def wal_archive(context: Context) -> AsyncIterator[Observation]:
     """Each member is set up for archiving, and can write to every repository."""
     assert context.agent is not None
-    jobs = context.agent.parts.jobs
-    problem = None if jobs is None else jobs.backup_problem(context.group_name)
+    problem = context.agent.backup_problem(context.group_name)
     if problem is None:
         yield unknown("", f"{context.node} needs a running Postgres for the test, and a repository that the leader has read")
     elif problem:

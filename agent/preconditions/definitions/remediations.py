@@ -6,8 +6,8 @@ from collections.abc import AsyncIterator, Iterator
 
 from agent.configuration.references.remediation_references import remediation_specs
 from agent.decision.severity import Severity
+from agent.monitoring.alertmanagers import fetch_open_alerts
 from agent.preconditions.definition import Context, Observation, Scope, failed, passed, precondition
-from agent.remediation.alertmanagers import fetch_open_alerts
 from agent.toolkit.background_import import import_in_thread
 from checks.base import Level
 from checks.default_level import DefaultLevelOptions

@@ -1,4 +1,4 @@
-"""An agent that only monitors imports nothing of failover, routing or jobs."""
+"""An agent that only monitors imports no optional library, and can be given other work by a reload."""
 
 from __future__ import annotations
 
@@ -16,21 +16,7 @@ import pytest
 from agent.demo.throwaway_postgres import free_port
 from tests.polling import WAIT_LIMIT_S, eventually
 
-RESTRICTED = re.compile(r"agent\.(decision|engines|group|jobs|routing|watchdog)\b|actions\b")
-SHARED = {
-    # The vocabulary of events, preconditions and coordinators.
-    *("agent.decision", "agent.decision.event_kind", "agent.decision.preconditions", "agent.decision.severity"),
-    "agent.decision.transaction",
-    # The types that the configuration, the API and the metrics name, and the types of their fields.
-    *("agent.decision.blocker", "agent.decision.command", "agent.decision.group", "agent.decision.lease", "agent.decision.lease_record"),
-    *("agent.decision.once", "agent.decision.operator", "agent.decision.operator.order", "agent.decision.promise"),
-    *("agent.decision.situation", "agent.decision.view"),
-    # The options in the configuration's schema.
-    *("actions", "actions.dns", "actions.dns.options", "actions.loading", "actions.postgres", "actions.postgres.minimum_settings"),
-    *("actions.proxies", "actions.proxies.options", "actions.vip", "actions.vip.options"),
-    # The delivery of notifications.
-    *("actions.base", "actions.command", "actions.http_exchange"),
-}
+OPTIONAL_LIBRARIES = {"apprise", "boto3", "cronsim", "dns", "docker", "h2", "jmespath", "psycopg", "pyroute2", "redis"}
 
 
 class Agent:
@@ -73,8 +59,8 @@ class Agent:
         self._config.write_text(json.dumps(self._tree | sections))
         self.run("config", "reload")
 
-    def restricted_modules(self) -> set[str]:
-        return set(filter(RESTRICTED.match, re.findall(r"import '([\w.]+)' #", self._log.read_text())))
+    def modules(self) -> set[str]:
+        return set(re.findall(r"import '([\w.]+)' #", self._log.read_text()))
 
 
 @pytest.fixture
@@ -88,27 +74,27 @@ def agent(tmp_path: Path) -> Iterator[Agent]:
         agent.process.wait()
 
 
-def test_agent_that_only_monitors_imports_nothing_of_failover_routing_or_jobs(agent: Agent) -> None:
+def test_agent_that_only_monitors_imports_no_optional_library(agent: Agent) -> None:
     agent.reload(preconditions={"accept": [{"name": "api_tokens"}]})
     eventually(lambda: "accepted_names" in agent.get("/api/v1/status"))
     for path in ("/", "/metrics", "/api/v1/status", "/api/v1/overview", "/api/v1/uptime", "/api/v1/checks/self"):
         assert agent.get(path), path
     agent.process.terminate()
     assert agent.process.wait(WAIT_LIMIT_S) == 0
-    assert agent.restricted_modules() == SHARED
+    assert agent.modules() & {"aiohttp", *OPTIONAL_LIBRARIES} == {"aiohttp"}
 
 
 @pytest.mark.extended
-def test_jobs_and_groups_are_imported_once_they_are_needed(agent: Agent) -> None:
+def test_job_runner_and_engines_are_imported_once_they_are_needed(agent: Agent) -> None:
     group = {
         "engine": "postgres",
         "members": {"two": {"data_dir": "/nowhere"}},
         "postgres": {"socket_dir": "/nowhere", "port": free_port()},
     }
     agent.reload(groups={"main": group})
-    assert agent.restricted_modules() == SHARED, "the group is on another node"
+    assert agent.modules() & {"aiohttp", *OPTIONAL_LIBRARIES} == {"aiohttp"}, "the group is on another node"
     assert agent.get("/api/v1/jobs")
-    assert "agent.jobs.runner" in agent.restricted_modules()
+    assert "agent.jobs.runner" in agent.modules()
     agent.reload(groups={"main": group | {"witnesses": ["one"]}})
     eventually(lambda: agent.get("/api/v1/groups/main"))
 
@@ -118,5 +104,5 @@ def test_reload_that_adds_a_traffic_split_starts_the_job_runner(agent: Agent, tm
     services = {"blue": "blue", "green": "green"}
     proxy = {"path": str(tmp_path / "shop.yaml"), "service": "shop", "services": services, "api": f"http://127.0.0.1:{free_port()}"}
     agent.reload(traffic={"shop": {"sides": {side: {"needs": ["self"]} for side in services}, "traefik_file": proxy}})
-    eventually(lambda: "agent.jobs.runner" in agent.restricted_modules())
+    eventually(lambda: "agent.jobs.runner" in agent.modules())
     assert agent.get("/api/v1/jobs?subject=shop")

@@ -19,9 +19,9 @@ from actions.endpoint import Leader
 from agent.configuration.check_kinds import build_check
 from agent.configuration.loader import parse
 from agent.daemon.groups import build_remote_fencer
-from agent.daemon.wiring import open_coordinator
+from agent.monitoring.alertmanagers import fetch_open_alerts
+from agent.node.wiring import open_coordinator
 from agent.notifications.transports import build_transport
-from agent.remediation.alertmanagers import fetch_open_alerts
 from agent.remediation.steps import execute_step
 from agent.routing.endpoint_builder import build_endpoints
 from agent.toolkit.clock import SystemClock

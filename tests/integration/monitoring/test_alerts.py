@@ -23,9 +23,9 @@ from agent.coordination.remediation_runs import KEY_PREFIX, StoredRun, parse_run
 from agent.demo import client
 from agent.demo.supervisor import Program, Supervisor
 from agent.demo.throwaway_postgres import free_port
+from agent.monitoring.alertmanagers import OpenAlerts, fetch_open_alerts
 from agent.policies.matchers import match_all, parse_matcher
 from agent.policies.remediation import Verdict
-from agent.remediation.alertmanagers import OpenAlerts, fetch_open_alerts
 from agent.toolkit.clock import SystemClock
 from tests.plugins.left_out import require_part
 from tests.polling import eventually, eventually_async

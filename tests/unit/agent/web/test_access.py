@@ -6,9 +6,9 @@ from collections.abc import Mapping
 
 import pytest
 
+from agent.configuration.tokens import Bearer, Role, Tokens
 from agent.web import access
 from agent.web.access import Access
-from agent.web.tokens import Bearer, Role, Tokens
 from tests.unit.agent.web.fake_agent import FakeAgent, HttpResponse, http_request, serving
 
 READER = "reader-token-0123456789"

@@ -6,7 +6,7 @@ import pytest
 
 from agent.configuration.loader import parse
 from agent.configuration.model import Configuration
-from agent.daemon.wiring import open_coordinator
+from agent.node.wiring import open_coordinator
 from agent.toolkit.errors import ConfigurationError, CoordinationError
 from tests.unit.agent.configuration.conftest import BASE
 from tests.unit.agent.node_harness import ShiftedClock, fast_directory

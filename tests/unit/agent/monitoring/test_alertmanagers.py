@@ -3,8 +3,8 @@ from __future__ import annotations
 import pytest
 
 from agent.configuration.sections.remediations import Alerts
+from agent.monitoring.alertmanagers import MAX_QUERY_CHARACTERS, OpenAlerts, fetch_open_alerts, parse_alerts, queries_for
 from agent.policies.matchers import Matcher
-from agent.remediation.alertmanagers import MAX_QUERY_CHARACTERS, OpenAlerts, fetch_open_alerts, parse_alerts, queries_for
 from tests.servers.misbehaving import answering
 
 

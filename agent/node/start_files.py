@@ -12,11 +12,11 @@ from agent.configuration.engine_section import instance_of
 from agent.configuration.group_spec import coordinator_sites
 from agent.configuration.model import Configuration, Group
 from agent.configuration.sections.instances import Postgres, Redis
+from agent.configuration.tokens import load_tokens
 from agent.coordination.peers.keys import load_peer_keys
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.security.secrets import read_secret
 from agent.toolkit.security.tls import Tls, server_context
-from agent.web.tokens import load_tokens
 
 
 class Need(Enum):

@@ -10,13 +10,13 @@ from agent.coordination.peers.keys import AcceptedKeys
 from agent.toolkit.clock import Clock
 
 if TYPE_CHECKING:
+    from agent.configuration.tokens import TokenFile
     from agent.coordination.peers.client import PeerClient
-    from agent.web.tokens import TokenFile
 
 
 def tokens_of(configuration: Configuration) -> TokenFile | None:
     """Load the API tokens file, if one is configured."""
-    from agent.web.tokens import TokenFile  # noqa: PLC0415 - imported only when needed
+    from agent.configuration.tokens import TokenFile  # noqa: PLC0415 - imported only when needed
 
     file = configuration.api.tokens_file
     return None if file is None else TokenFile(file)

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from agent.configuration.tokens import Role, Tokens, load_tokens
 from agent.toolkit.errors import ConfigurationError
-from agent.web.tokens import Role, Tokens, load_tokens
 
 TOKEN = "correct horse battery staple"
 HASH = hashlib.sha256(TOKEN.encode()).hexdigest()

@@ -1,8 +1,8 @@
-"""The components that an agent builds before it renews its leases. The others are in subsystems.py."""
+"""The components that an agent builds before it renews its leases. The others are in daemon/subsystems.py."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -11,18 +11,18 @@ from agent.configuration.model import Configuration
 from agent.coordination.coordinator import Coordinator
 from agent.coordination.peers.keys import AcceptedKeys
 from agent.reporting.events import EventLog
+from agent.reporting.job_status import JobsStatus
 from agent.reporting.metrics import Metrics
 from agent.toolkit.clock import Clock
 
 if TYPE_CHECKING:
+    from agent.configuration.tokens import TokenFile
     from agent.coordination.peers.client import PeerClient
     from agent.engines.sentinel.loop import SentinelLoop
     from agent.group.failsafe_voter import FailsafeVoter
     from agent.group.fences.watchdog_client import WatchdogClient
     from agent.group.loop import GroupLoop
-    from agent.jobs.service import Jobs
     from agent.reporting.group_watch import GroupWatch
-    from agent.web.tokens import TokenFile
 
 
 @dataclass(slots=True)
@@ -54,7 +54,8 @@ class Parts:
     sentinel_groups: dict[str, SentinelLoop] = field(default_factory=dict)
     """Groups that Sentinel fails over."""
     watches: dict[str, GroupWatch] = field(default_factory=dict)
-    jobs: Jobs | None = None
+    jobs_status: Callable[[], JobsStatus] = JobsStatus
+    """Replaced once jobs are loaded, which is after the groups have started."""
 
     def drill_note(self, group: str) -> str:
-        return "" if self.jobs is None else self.jobs.status.drill_note(group)
+        return self.jobs_status().drill_note(group)

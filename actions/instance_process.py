@@ -5,12 +5,11 @@ Signals are sent through a pidfd that is verified after it is opened.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import os
 import shutil
 import signal
-from collections.abc import Awaitable, Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
@@ -124,12 +123,6 @@ def signal_process(process: Process, signum: signal.Signals) -> bool:
         finally:
             os.close(pidfd)
     return False
-
-
-async def poll_until(condition: Callable[[], Awaitable[bool]]) -> None:
-    """Return once `condition` is true. The caller enforces the deadline."""
-    while not await condition():  # noqa: ASYNC110 - another process changes it, so there is no event to wait for
-        await asyncio.sleep(POLL_S)
 
 
 def last_lines(log: Path, offset: int = 0) -> list[str]:

@@ -29,6 +29,7 @@ from actions.postgres.archive_gaps import wake_archiver
 from actions.postgres.pgbackrest import PROGRAM, Stanza
 from actions.postgres.pgbackrest_config import Config
 from actions.postgres.process import find_leftovers, signal_server_process
+from agent.toolkit.polling import Polling
 from agent.toolkit.threads import in_thread
 from agent.watchdog.process import runs_as_owner
 
@@ -73,8 +74,7 @@ async def relay(stanza: Stanza, failed_file: str) -> None:
     await in_thread(_restart_archiving, data_dir, failed_file)
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(HANDOVER_S):
-            while await in_thread(_is_stuck, data_dir, failed_file):  # noqa: ASYNC110 - another process changes it
-                await asyncio.sleep(POLL_S)
+            await Polling(None, POLL_S).until(lambda: in_thread(lambda: not _is_stuck(data_dir, failed_file)))
 
 
 def parse_size(text: str) -> int | None:
@@ -160,13 +160,12 @@ async def send(stanza: Stanza, config: Config, number: int, path: Path) -> None:
 async def _archiver_excluded(stanza: Stanza, config: Config, locks: list[Path]) -> AsyncIterator[None]:
     """Take the archiver's locks and kill its asynchronous run. The locks are shared, so that no repository waits for another."""
     pg_path = Path(config.options("archive-push").get("pg1-path", stanza.instance.data_dir))
-    for _ in range(int(LOCK_TIMEOUT_S / LOCK_POLL_S)):
+    async for _ in Polling(LOCK_TIMEOUT_S, LOCK_POLL_S):
         with contextlib.ExitStack() as stack:
             is_locked = all(_lock(stack, lock, stanza.instance.data_dir) for lock in locks)
             if not await in_thread(_kill_async_archiver, pg_path) and is_locked:
                 yield
                 return
-        await asyncio.sleep(LOCK_POLL_S)
     raise ActionError(f"another pgBackRest command is using the stanza {stanza.name}")
 
 

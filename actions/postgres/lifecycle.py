@@ -17,7 +17,7 @@ from pathlib import Path
 import psycopg
 
 from actions.base import ActionError, ActionTimeout, Guard
-from actions.instance_process import Process, identify_process, poll_until, signal_process
+from actions.instance_process import POLL_S, Process, identify_process, signal_process
 from actions.ownership import create_file
 from actions.postgres import local_wal
 from actions.postgres.action import PostgresAction
@@ -57,6 +57,7 @@ from actions.postgres.saved_files import is_rewind_unfinished, make_private_dire
 from actions.postgres.server_log import start_error
 from actions.postgres.session import PostgresSession
 from actions.postgres.settings import NO_TARGET, read_recovery_status
+from agent.toolkit.polling import Polling
 from agent.toolkit.threads import in_thread
 
 KILL_BUDGET_S = 5.0
@@ -146,7 +147,7 @@ class Start(PostgresAction[Process]):
                 await self._recover_single_user()
                 await in_thread(unlock, data_dir)
             await self._launch()
-        await poll_until(self._accepts_connections)
+        await Polling(None, POLL_S).until(self._accepts_connections)
         if not (await read_recovery_status(self.session)).in_recovery:
             raise ActionError("cannot start Postgres read-only: it is already running and accepts writes")
         postmaster = current_postmaster(data_dir)
@@ -368,7 +369,7 @@ class Stop(PostgresAction[OfflineFacts]):
             return True
         try:
             async with asyncio.timeout(self.instance.stop_timeout_s):
-                await poll_until(lambda: in_thread(_is_shut_down, postmaster, data_dir, unrelated_pids))
+                await Polling(None, POLL_S).until(lambda: in_thread(_is_shut_down, postmaster, data_dir, unrelated_pids))
         except TimeoutError:
             return False
         with contextlib.suppress(TimeoutError):
@@ -400,7 +401,7 @@ async def stop_starting_server(instance: PostgresInstance) -> None:
     data_dir = instance.data_dir
     if (postmaster := current_postmaster(data_dir)) is not None:
         signal_process(postmaster, signal.SIGINT)
-        await poll_until(lambda: in_thread(lambda: current_postmaster(data_dir) is None))
+        await Polling(None, POLL_S).until(lambda: in_thread(lambda: current_postmaster(data_dir) is None))
     for pid in await in_thread(processes_of, data_dir):
         signal_server_process(pid, data_dir, signal.SIGKILL)
     await wait_until_gone(data_dir, frozenset())

@@ -21,6 +21,7 @@ from actions.postgres.commands import OUTPUT_LIMIT_BYTES, ProgramResult, program
 from actions.postgres.instance import PostgresInstance, parse_lsn
 from actions.postgres.pgbackrest_config import Config, Problem, example, read_config
 from actions.postgres.process import kill_leftovers
+from agent.toolkit.polling import Polling
 from agent.toolkit.system.program import Tail
 from agent.toolkit.text import size_text
 from agent.toolkit.threads import in_thread
@@ -31,7 +32,7 @@ WRITE_TIMEOUT_S = 300.0
 BACKUP_TIMEOUT_S = 7 * 24 * 3600.0
 MAX_LISTING_BYTES = 64 << 20
 """Enough for about 500,000 WAL segments."""
-CREATE_ATTEMPTS = 40
+CREATE_TIMEOUT_S = 30.0
 CREATE_DELAY_S = 0.7
 STATFS_TIMEOUT_S = 5.0
 MIN_FREE_BYTES = 32 << 20
@@ -325,15 +326,7 @@ class Stanza:
         Run this on the primary. Until the stanza exists, the archiver keeps failing, and each of its attempts holds a lock that
         stanza-create needs. The command is therefore retried while the lock is taken.
         """
-        for attempts_left in reversed(range(CREATE_ATTEMPTS)):
-            try:
-                await self.run("stanza-create", timeout_s=WRITE_TIMEOUT_S)
-            except Locked:
-                if not attempts_left:
-                    raise
-                await asyncio.sleep(CREATE_DELAY_S)
-            else:
-                return
+        await Polling(CREATE_TIMEOUT_S, CREATE_DELAY_S).retry(lambda: self.run("stanza-create", timeout_s=WRITE_TIMEOUT_S), Locked)
 
     async def check(self) -> None:
         """Switch to a new WAL segment, and wait until the old one is in every repository. Run this on the primary."""

@@ -19,11 +19,11 @@ from actions.instance_process import (
     has_working_directory,
     identify_process,
     parent_of,
-    poll_until,
     signal_process,
 )
 from actions.postgres.files import read_bytes
 from actions.postgres.instance import STARTED_AS, stream_name
+from agent.toolkit.polling import Polling
 from agent.toolkit.threads import in_thread
 from agent.watchdog.evidence import STATUS_LINE, require_no_hidden_postgres
 from agent.watchdog.process import runs_as_owner
@@ -71,7 +71,7 @@ async def wait_until_gone(data_dir: Path, ignored_pids: frozenset[int]) -> None:
     async def is_gone() -> bool:
         return ignored_pids.issuperset(await in_thread(processes_of, data_dir))
 
-    await poll_until(is_gone)
+    await Polling(None, POLL_S).until(is_gone)
 
 
 def remove_stale_locks(data_dir: Path, socket_dir: Path, port: int) -> None:

@@ -20,13 +20,14 @@ from pathlib import Path
 from types import MappingProxyType
 
 from actions.base import ActionError
-from actions.instance_process import poll_until
+from actions.instance_process import POLL_S
 from actions.ownership import create_file
 from actions.postgres import local_wal
 from actions.postgres.commands import launch
 from actions.postgres.files import SEAL, newest_timeline, read_auto_conf, read_bytes, seal, write_auto_conf
 from actions.postgres.instance import PostgresInstance
 from actions.postgres.offline import ControlState, OfflineFacts, read_offline
+from agent.toolkit.polling import Polling
 from agent.toolkit.text import format_lsn
 from agent.toolkit.threads import in_thread
 
@@ -135,19 +136,16 @@ async def recover_single_user(instance: PostgresInstance) -> None:
     initial_mtime_ns = control.stat().st_mtime_ns
     config = [] if instance.config_file is None else ["-c", f"config_file={instance.config_file}"]
     arguments = ["--single", "-D", str(data_dir), *config, "-c", "synchronous_standby_names=", instance.database]
+
+    def has_read_seal() -> bool:
+        return control.stat().st_mtime_ns != initial_mtime_ns or server.poll() is not None
+
     (data_dir / SEAL).unlink(missing_ok=True)
     try:
         server = await in_thread(launch, instance, "postgres", *arguments)
-
-        async def has_exited() -> bool:
-            return server.poll() is not None
-
-        async def has_read_seal() -> bool:
-            return control.stat().st_mtime_ns != initial_mtime_ns or await has_exited()
-
-        await poll_until(has_read_seal)
+        await Polling(None, POLL_S).until(lambda: in_thread(has_read_seal))
     finally:
         await in_thread(seal, data_dir)
-    await poll_until(has_exited)
+    await Polling(None, POLL_S).until(lambda: server.poll() is not None)
     if (await read_offline(instance)).state is not ControlState.SHUT_DOWN:
         raise ActionError(f"crash recovery in single-user mode did not finish; see {instance.log_file}")

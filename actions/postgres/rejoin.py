@@ -13,7 +13,6 @@ removed (see replaced_data.py).
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import math
 import os
@@ -51,6 +50,7 @@ from actions.postgres.replication import (
 from actions.postgres.session import PostgresSession, error_summary, fetch, upstream_connection, with_deadline
 from actions.postgres.settings import wait_for_replay_end
 from agent.toolkit.files import sync_directory
+from agent.toolkit.polling import Polling
 from agent.toolkit.system.mounts import missing_mount
 from agent.toolkit.system.program import Tail
 from agent.toolkit.text import format_lsn, size_text
@@ -188,8 +188,9 @@ class Rewind(_Rejoin):
                 with contextlib.suppress(psycopg.errors.InsufficientPrivilege):  # then wait for the checkpoint that follows every promotion
                     await with_deadline(source, fetch(source, "CHECKPOINT"), self.timeout_s)
                 query = "SELECT timeline_id FROM pg_control_checkpoint()"
-                while int((await with_deadline(source, fetch(source, query), self.timeout_s))[0][0]) < facts.timeline:  # noqa: ASYNC110 - polling
-                    await asyncio.sleep(CHECKPOINT_POLL_S)
+                async for _ in Polling(None, CHECKPOINT_POLL_S):
+                    if int((await with_deadline(source, fetch(source, query), self.timeout_s))[0][0]) >= facts.timeline:
+                        return
         except psycopg.Error as error:
             raise ActionError(f"cannot read the timeline of the last checkpoint on {self.upstream.node}: {error_summary(error)}") from None
 

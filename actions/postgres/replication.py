@@ -8,7 +8,6 @@ their users have moved. A restart in place keeps them. member_slots.py retains W
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from enum import Enum
@@ -39,6 +38,7 @@ from actions.postgres.settings import (
     wait_for_startup_reload,
 )
 from actions.postgres.slots import drop_slots
+from agent.toolkit.polling import Polling
 from agent.toolkit.text import format_lsn
 from agent.toolkit.threads import in_thread
 
@@ -440,16 +440,13 @@ async def has_wal_from(connection: psycopg.AsyncConnection[TupleRow], timeline: 
     pgconn = connection.pgconn
     command = f"START_REPLICATION PHYSICAL {format_lsn(lsn)} TIMELINE {timeline}"
     pgconn.send_query(command.encode())
-    with contextlib.suppress(TimeoutError):  # neither WAL nor an error: the upstream is waiting for new WAL
-        async with asyncio.timeout(FIRST_WAL_TIMEOUT_S):
-            while True:
-                pgconn.consume_input()
-                if not pgconn.is_busy():
-                    result = pgconn.get_result()
-                    if result is None or result.status != ExecStatus.COPY_BOTH:
-                        return result is None or result.error_field(DiagnosticField.SQLSTATE) != UNDEFINED_FILE
-                    size, _ = pgconn.get_copy_data(1)
-                    if size > 0:
-                        return True
-                await asyncio.sleep(POLL_S)
-    return True
+    async for _ in Polling(FIRST_WAL_TIMEOUT_S, POLL_S):
+        pgconn.consume_input()
+        if not pgconn.is_busy():
+            result = pgconn.get_result()
+            if result is None or result.status != ExecStatus.COPY_BOTH:
+                return result is None or result.error_field(DiagnosticField.SQLSTATE) != UNDEFINED_FILE
+            size, _data = pgconn.get_copy_data(1)
+            if size > 0:
+                return True
+    return True  # neither WAL nor an error: the upstream is waiting for new WAL

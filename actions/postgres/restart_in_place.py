@@ -8,11 +8,12 @@ read-only.
 from __future__ import annotations
 
 from actions.base import ActionError, Guard
-from actions.instance_process import Process, poll_until
+from actions.instance_process import POLL_S, Process
 from actions.postgres.file_modes import correct_modes
 from actions.postgres.files import is_sealed
 from actions.postgres.lifecycle import Start
 from actions.postgres.process import current_postmaster
+from agent.toolkit.polling import Polling
 from agent.toolkit.threads import in_thread
 
 
@@ -28,7 +29,7 @@ class StartInSameRole(Start):
             await guard.step("start")
             await correct_modes(self.instance)
             await self._launch()
-        await poll_until(self._accepts_connections)
+        await Polling(None, POLL_S).until(self._accepts_connections)
         postmaster = current_postmaster(data_dir)
         if postmaster is None:
             raise ActionError("Postgres exited immediately after starting")

@@ -20,7 +20,7 @@ import psycopg
 from psycopg.sql import SQL, Identifier, Literal
 
 from actions.base import ActionError
-from actions.instance_process import POLL_S, poll_until, signal_process
+from actions.instance_process import POLL_S, signal_process
 from actions.postgres import local_wal
 from actions.postgres.archive import FAILOVER_RESTORE_TIMEOUT_S, ArchiveHangs, restore_command_age_s
 from actions.postgres.files import OWN_SETTINGS, read_explicit_settings, remove_settings, write_role_settings
@@ -28,6 +28,7 @@ from actions.postgres.instance import PostgresInstance, parse_lsn
 from actions.postgres.offline import read_setting
 from actions.postgres.process import current_postmaster, signal_server_process, sleep_count
 from actions.postgres.session import PostgresSession, error_summary
+from agent.toolkit.polling import Polling
 from agent.toolkit.threads import in_thread
 
 STARTUP_IDLE = "RecoveryRetrieveRetryInterval"
@@ -53,6 +54,7 @@ WHERE startup.backend_type = 'startup' AND client.backend_type = 'client backend
 """Terminates the sessions that block replay. pg_blocking_pids does not work for the startup process."""
 OVERRIDING_SOURCES = frozenset({"command line", "environment variable", "database", "user", "database user"})
 """Sources of a setting that no file overrides."""
+RELOAD_TIMEOUT_S = 3.0
 SOURCE_CHECK_POLLS = 20
 SLOW_ARCHIVE_S = 0.2
 TARGET_SETTINGS = tuple(f"recovery_target{kind}" for kind in ("", "_lsn", "_name", "_time", "_xid"))
@@ -116,16 +118,16 @@ async def reject_recovery_target(instance: PostgresInstance, session: PostgresSe
 
 async def _wait_for_setting(session: PostgresSession, name: str, value: str) -> None:
     """Wait until this session has the new value, which proves that the postmaster has it. Raises ActionError if it is overridden."""
-    for poll in range(1000):
+    polls = itertools.count()
+    async for _ in Polling(RELOAD_TIMEOUT_S, POLL_S / 5):
         rows = await session.rows("SELECT current_setting(%s, true)", (name,))
         if rows[0][0] == value:
             return
         if (
-            poll == SOURCE_CHECK_POLLS
+            next(polls) == SOURCE_CHECK_POLLS
             and (await session.rows("SELECT source FROM pg_settings WHERE name = %s", (name,)))[0][0] in OVERRIDING_SOURCES
         ):
             break
-        await asyncio.sleep(POLL_S / 5)
     raise ActionError(f"cannot change {name}: it is overridden on the command line, or by ALTER ROLE or ALTER DATABASE")
 
 
@@ -133,7 +135,7 @@ async def wait_for_checkpointer_reload(instance: PostgresInstance, session: Post
     """Wait until the checkpointer has reloaded the configuration after this call. From then on, commits know whether to wait."""
     pid = (await _pid_and_wait_event(session, "checkpointer"))[0]
     signal_server_process(pid, instance.data_dir, signal.SIGHUP)
-    await poll_until(lambda: _is_asleep_in(session, "checkpointer", *CHECKPOINTER_IDLE))
+    await Polling(None, POLL_S).until(lambda: _is_asleep_in(session, "checkpointer", *CHECKPOINTER_IDLE))
 
 
 async def wait_for_startup_reload(instance: PostgresInstance, session: PostgresSession) -> None:

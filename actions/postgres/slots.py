@@ -18,9 +18,10 @@ from psycopg.rows import TupleRow
 from psycopg.sql import SQL, Identifier
 
 from actions.base import ActionError, ActionTimeout
-from actions.instance_process import poll_until
+from actions.instance_process import POLL_S
 from actions.postgres.instance import SLOT_PREFIX, PostgresInstance, Upstream, parse_lsn, slot_name
 from actions.postgres.session import Connection, PostgresSession, fetch, local_replication_connection, upstream_connection, with_deadline
+from agent.toolkit.polling import Polling
 
 SLOT_TIMEOUT_S = 5.0
 _LOCAL_SLOTS_QUERY = "SELECT slot_name, restart_lsn FROM pg_replication_slots WHERE slot_type = 'physical' AND slot_name = ANY(%s)"
@@ -99,11 +100,11 @@ async def _clear_xmin(session: PostgresSession, connection: Connection, name: st
         return not await session.rows(_HAS_XMIN_QUERY, (name,))
 
     try:
-        await poll_until(has_responded)
+        await Polling(None, POLL_S).until(has_responded)
         if (result := sender.get_result()) is None or result.status != ExecStatus.COPY_BOTH:
             raise ActionError(f"slot {name} holds back VACUUM, and cannot be reset: {sender.get_error_message()}")
         sender.put_copy_data(_FEEDBACK_WITHOUT_XMIN)
-        await poll_until(is_cleared)
+        await Polling(None, POLL_S).until(is_cleared)
     finally:
         await connection.close()
 

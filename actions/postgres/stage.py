@@ -34,6 +34,7 @@ from actions.postgres.restore_target import Target
 from actions.postgres.server_log import start_error
 from actions.postgres.session import PostgresSession, error_summary
 from actions.relocation import delete, make_directory
+from agent.toolkit.polling import Polling
 from agent.toolkit.text import format_lsn, size_text
 from agent.toolkit.threads import in_thread
 from agent.toolkit.waiting import cancel_and_wait
@@ -443,8 +444,7 @@ class Stage:
         session = self.session()
         try:
             await session.rows("SELECT pg_wal_replay_resume()")
-            while (await session.rows("SELECT pg_is_in_recovery()"))[0][0]:  # noqa: ASYNC110 - another process changes it
-                await asyncio.sleep(POLL_S)
+            await Polling(None, POLL_S).until(lambda: session.rows("SELECT 1 WHERE NOT pg_is_in_recovery()"))
         except psycopg.Error as error:
             raise ActionError(f"cannot promote the restored copy: {await in_thread(self._classify_failure)}") from error
         finally:

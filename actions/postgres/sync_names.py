@@ -9,13 +9,14 @@ from __future__ import annotations
 import asyncio
 
 from actions.base import ActionError, Guard
-from actions.instance_process import poll_until
+from actions.instance_process import POLL_S
 from actions.postgres import logical_slots
 from actions.postgres.action import PostgresAction
 from actions.postgres.files import read_explicit_settings
 from actions.postgres.instance import PostgresInstance, parse_lsn, sync_setting
 from actions.postgres.session import PostgresSession
 from actions.postgres.settings import change_settings, read_recovery_status, wait_for_checkpointer_reload
+from agent.toolkit.polling import Polling
 from agent.toolkit.threads import in_thread
 
 UNUSED_NAME = "quorate nobody"
@@ -102,7 +103,7 @@ class SetSyncNames(PostgresAction[int]):
             effective_lsn = await self._shift_priorities()
         else:
             effective_lsn = await self._current_lsn()
-        await poll_until(lambda: self._have_senders_loaded(self.sync_names))
+        await Polling(None, POLL_S).until(lambda: self._have_senders_loaded(self.sync_names))
         await self._trigger_standby_replies()
         return effective_lsn
 
@@ -114,7 +115,7 @@ class SetSyncNames(PostgresAction[int]):
         blocking_names = (UNUSED_NAME, *self.sync_names)
         try:
             await self._set_names(blocking_names)
-            await poll_until(lambda: self._have_senders_loaded(blocking_names))
+            await Polling(None, POLL_S).until(lambda: self._have_senders_loaded(blocking_names))
             return await self._current_lsn()
         finally:
             await self._set_names(self.sync_names)

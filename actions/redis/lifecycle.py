@@ -18,13 +18,14 @@ from pathlib import Path
 from typing import NamedTuple
 
 from actions.base import ActionError, ActionTimeout, Guard
-from actions.instance_process import Process, last_lines, poll_until, signal_process
+from actions.instance_process import POLL_S, Process, last_lines, signal_process
 from actions.redis import files
 from actions.redis.action import RedisAction
 from actions.redis.instance import Address, RedisInstance
 from actions.redis.process import find_server, processes_of
 from actions.redis.replication import read_published_timeline
 from actions.redis.session import RedisRefused, RedisSession, connected
+from agent.toolkit.polling import Polling
 from agent.toolkit.system.program import Credentials, credentials_of_user
 from agent.toolkit.text import size_text
 from agent.toolkit.threads import in_thread
@@ -65,7 +66,7 @@ class Start(RedisAction[Process]):
             await in_thread(files.seal, instance.config_file)
             await in_thread(files.remove_temporary_files, instance.data_dir)
             await _launch(instance)
-        await poll_until(self._is_ready)
+        await Polling(None, POLL_S).until(self._is_ready)
         server = find_server(instance.data_dir)
         if server is None:
             raise ActionError("Redis exited immediately after starting")
@@ -200,7 +201,7 @@ class Stop(RedisAction[int | None]):
                         await self._shut_down(server)
                     else:
                         await self._save_and_exit()
-                    await poll_until(self._is_stopped)
+                    await Polling(None, POLL_S).until(self._is_stopped)
                     return offset
             if not is_replicated:
                 raise ActionTimeout(
@@ -298,13 +299,14 @@ async def _wait_for_members(members: Collection[Address], replication_id: str, o
 
     async def poll_member(member: Address) -> None:
         try:
-            while offsets.get(member, -1) < offset:
+            async for _ in Polling(None, OFFSET_POLL_S):
                 async with connected(member) as session:
                     info = await session.info()
                 if info["master_replid"] != replication_id:
                     return
                 offsets[member] = int(info["master_repl_offset"])
-                await asyncio.sleep(0 if offsets[member] >= offset else OFFSET_POLL_S)
+                if offsets[member] >= offset:
+                    return
         except (ActionError, KeyError, ValueError):  # it is down, or rejects the connection
             offsets.pop(member, None)
 

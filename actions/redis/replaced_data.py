@@ -23,9 +23,9 @@ from actions.redis.replication import read_setting
 from actions.redis.session import connected
 from actions.relocation import delete, move
 from agent.toolkit.files import sync_directory
+from agent.toolkit.polling import Polling
 from agent.toolkit.threads import in_thread
 
-POLL_S = 0.1
 SAVE_TIMEOUT_S = 3000.0
 ID_FILE = "replication-id"
 
@@ -60,11 +60,11 @@ async def keep(instance: RedisInstance, kept_dir: Path) -> None:
 
 
 async def _wait_for_children(instance: RedisInstance) -> dict[str, str]:
-    while True:
+    async for _ in Polling(None):
         info = await local_info(instance)
         if (info["rdb_bgsave_in_progress"], info["aof_rewrite_in_progress"]) == ("0", "0"):
-            return info
-        await asyncio.sleep(POLL_S)
+            break
+    return info
 
 
 def _link(instance: RedisInstance, dump: Path, kept_dir: Path, replication_id: str) -> None:
@@ -96,12 +96,8 @@ async def swap(instance: RedisInstance, restored_dir: Path, kept_dir: Path, on_s
 async def _save_and_stop(instance: RedisInstance) -> None:
     with contextlib.suppress(ActionTimeout):  # it exits when it has saved
         await Stop(instance, must_save=True).apply(Guard())
-    try:
-        async with asyncio.timeout(SAVE_TIMEOUT_S):
-            while await in_thread(processes_of, instance.data_dir):  # noqa: ASYNC110 - another process
-                await asyncio.sleep(POLL_S)
-    except TimeoutError:
-        raise ActionTimeout(f"Redis did not save its data and exit within {SAVE_TIMEOUT_S:g} s") from None
+    if not await Polling(SAVE_TIMEOUT_S).until(lambda: in_thread(lambda: not processes_of(instance.data_dir))):
+        raise ActionTimeout(f"Redis did not save its data and exit within {SAVE_TIMEOUT_S:g} s")
 
 
 def _set_aside(instance: RedisInstance, kept_dir: Path) -> None:

@@ -17,7 +17,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from actions.base import ActionError, ActionTimeout, Guard
-from actions.instance_process import poll_until
+from actions.instance_process import POLL_S
 from actions.redis import files
 from actions.redis.action import RedisAction
 from actions.redis.aof_position import last_position
@@ -25,6 +25,7 @@ from actions.redis.files import HistoryEntry
 from actions.redis.instance import NO_UPSTREAM, Address, RedisInstance, Upstream
 from actions.redis.process import find_server
 from actions.redis.session import RedisRefused, RedisSession, connected
+from agent.toolkit.polling import Polling
 from agent.toolkit.threads import in_thread
 
 TITLE_SETTING = "proc-title-template"
@@ -136,7 +137,7 @@ class Follow(RedisAction[None]):
                 await session.execute("REPLICAOF", self.upstream.host, self.upstream.port)
             await _record_standby_role(instance)
             async with guard.wait.scope():
-                await poll_until(self.is_done)
+                await Polling(None, POLL_S).until(self.is_done)
             with contextlib.suppress(RedisRefused):  # It is loading, or only the agent may write the file. The file is sealed either way.
                 await session.execute("CONFIG", "REWRITE")
 

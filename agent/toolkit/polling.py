@@ -63,8 +63,8 @@ class Polling:
         self._is_last = left_s <= self._interval_s
         return min(left_s, self._interval_s)
 
-    async def until(self, condition: Callable[[], bool | Awaitable[bool]]) -> bool:
-        """Return whether the condition became true in time."""
+    async def until(self, condition: Callable[[], object]) -> bool:
+        """Return whether the condition, which may be asynchronous, became true in time."""
         async for _ in self:
             result = condition()
             if await result if isinstance(result, Awaitable) else result:

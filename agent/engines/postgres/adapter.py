@@ -52,6 +52,7 @@ from agent.engines.postgres.wanted_settings import WantedSettings, wanted_settin
 from agent.toolkit.background_poller import BackgroundPoller
 from agent.toolkit.clock import Clock, SystemClock
 from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.polling import Polling
 from agent.toolkit.threads import in_thread
 from agent.toolkit.waiting import cancel_and_wait
 from agent.watchdog.deadline import TargetKind
@@ -67,8 +68,7 @@ WHERE pg_is_in_recovery() AND backend_type = 'client backend' AND pid <> pg_back
   AND backend_start < now() - make_interval(secs => %s) AND application_name NOT LIKE %s
 """
 MAINTENANCE_TIMEOUT_S = 10.0
-AGENT_START_POLL_S = 0.1
-AGENT_START_POLLS = 100
+AGENT_START_TIMEOUT_S = 10.0
 COMMIT_SETTINGS_TIMEOUT_S = 0.2
 RELOAD_SETTLE_S = 0.5
 """The inventory is read this long after the last reload, so that it does not compete with a promotion, which reloads too."""
@@ -280,10 +280,9 @@ class PostgresAdapter:
         return notes
 
     async def _ask_other_nodes(self) -> LoginResults:
-        for _ in range(AGENT_START_POLLS):
+        async for _ in Polling(AGENT_START_TIMEOUT_S):
             if self.ask_other_nodes is not None:
                 return await self.ask_other_nodes()
-            await asyncio.sleep(AGENT_START_POLL_S)
         return {}
 
     async def start_failure(self) -> str:

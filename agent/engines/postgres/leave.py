@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from dataclasses import replace
 
 import psycopg
@@ -17,9 +16,9 @@ from actions.postgres.slots import drop_kept_slots
 from actions.postgres.sync_names import SetSyncNames
 from agent.configuration.model import Configuration
 from agent.engines.postgres.settings import instance_and_upstreams
+from agent.toolkit.polling import Polling
 
 STREAMING_WITHIN_S = 10.0
-POLL_S = 0.25
 
 
 async def hand_back(configuration: Configuration, group: str, node: str) -> str:
@@ -60,8 +59,4 @@ async def _require_slots_dropped(instance: PostgresInstance, session: PostgresSe
 
 
 async def _is_streaming(session: PostgresSession) -> bool:
-    for _ in range(round(STREAMING_WITHIN_S / POLL_S)):
-        if await session.rows("SELECT 1 FROM pg_stat_wal_receiver WHERE status = 'streaming'"):
-            return True
-        await asyncio.sleep(POLL_S)
-    return False
+    return await Polling(STREAMING_WITHIN_S).until(lambda: session.rows("SELECT 1 FROM pg_stat_wal_receiver WHERE status = 'streaming'"))

@@ -46,6 +46,7 @@ from agent.engines.redis.resync import ResyncForecast
 from agent.engines.redis.runtime_changes import read_changes, read_edits, reapply, record_rewrite, record_start
 from agent.toolkit.background_poller import BackgroundPoller
 from agent.toolkit.clock import SystemClock
+from agent.toolkit.polling import Polling
 from agent.toolkit.reloading_files import FileSignature, signature_of
 from agent.toolkit.system.redis_programs import find_server_program
 from agent.toolkit.threads import in_thread
@@ -295,8 +296,9 @@ class RedisAdapter:
         Redis itself would keep retrying, and this replica cannot be promoted until the synchronisation ends.
         """
         server = server_of(self._monitor_addresses[leader[1:]])
-        while not (reason := await _gone_reason(server, leader.node, self._instance.follow_timeout_s)):  # noqa: ASYNC110 (another host)
-            await asyncio.sleep(LEADER_POLL_S)
+        async for _ in Polling(None, LEADER_POLL_S):
+            if reason := await _gone_reason(server, leader.node, self._instance.follow_timeout_s):
+                break
         wait.cancel(reason)
 
     async def _replicate(self, action: Follow, guard: Guard) -> None:

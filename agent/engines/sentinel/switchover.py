@@ -6,9 +6,8 @@ it is a replica and its clients are disconnected. Redis itself ends the pause af
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import partial
 from typing import Protocol
@@ -23,6 +22,7 @@ from agent.engines.sentinel.servers import RedisServers
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.instant import Instant, holder_elapsed_s
+from agent.toolkit.polling import Polling
 from checks.redis.commands import PROBE_KEY
 
 PAUSE_S = 30.0
@@ -129,7 +129,7 @@ class Switchover:
                     raise ActionError(f"Redis at {address} did not catch up within {CATCH_UP_TIMEOUT_S:g} s")
 
         try:
-            await self._retry(check, CATCH_UP_TIMEOUT_S)
+            await Polling(CATCH_UP_TIMEOUT_S, POLL_S, self._clock).retry(check, ActionError)
         except ActionError as error:
             raise ActionError(
                 f"Sentinel could promote a replica that lacks writes ({error}). Repair it, or set its replica-priority to 0"
@@ -137,7 +137,7 @@ class Switchover:
 
     async def finish(self) -> str:
         """Complete and verify the switchover, and return its result. Raises ActionError if it has failed or may have lost writes."""
-        await self._wait_until(lambda: bool(self._new_master()), SWITCHOVER_TIMEOUT_S)
+        await Polling(SWITCHOVER_TIMEOUT_S, POLL_S, self._clock).until(self._new_master)
         new_master = self._new_master()
         if not new_master:
             raise ActionError(f"{self._old_name} is still the primary after {SWITCHOVER_TIMEOUT_S:g} s. See the logs of the Sentinels")
@@ -154,13 +154,13 @@ class Switchover:
         announced = next((view.announced_master for view in self._group.views if view.master == new_master), "") or new_master
         has_pause_held = await self._has_pause_held()
         try:
-            await self._retry(partial(self._demote, announced), STEP_TIMEOUT_S)
+            await Polling(STEP_TIMEOUT_S, POLL_S, self._clock).retry(partial(self._demote, announced), ActionError)
         except ActionError as error:
             raise ActionError(f"{self._old_name} was not demoted, and writes that it still accepts are lost ({error})") from None
-        await self._wait_until(lambda: not self._group.is_failing_over, STEP_TIMEOUT_S)
+        await Polling(STEP_TIMEOUT_S, POLL_S, self._clock).until(lambda: not self._group.is_failing_over)
         if self._new_master() != new_master:
             raise ActionError("Sentinel has failed over again, so acknowledged writes may be lost")
-        await self._retry(partial(self._check_writable, new_master), STEP_TIMEOUT_S)
+        await Polling(STEP_TIMEOUT_S, POLL_S, self._clock).retry(partial(self._check_writable, new_master), ActionError)
         if not has_pause_held:
             raise ActionError(f"the pause on {self._old_name} ended too early, so acknowledged writes may be lost")
         if self._position is None or not self._position.is_reached_by(await self._servers.info(new_master)):
@@ -209,18 +209,3 @@ class Switchover:
     def _new_master(self) -> str:
         choice = self._group.verdict.choice
         return "" if choice is None or choice.address == self._old_master else choice.address
-
-    async def _wait_until(self, condition: Callable[[], bool], timeout_s: float) -> None:
-        started_at = self._clock.now()
-        while True:
-            if condition() or holder_elapsed_s(started_at, self._clock.now()) >= timeout_s:
-                return
-            await asyncio.sleep(POLL_S)
-
-    async def _retry(self, attempt: Callable[[], Awaitable[None]], timeout_s: float) -> None:
-        started_at = self._clock.now()
-        while holder_elapsed_s(started_at, self._clock.now()) < timeout_s:
-            with contextlib.suppress(ActionError):
-                return await attempt()
-            await asyncio.sleep(POLL_S)
-        return await attempt()

@@ -42,6 +42,7 @@ from agent.engines.service.processes import (
 from agent.engines.service.rules import FIXED_POSITION
 from agent.toolkit.clock import Clock, SystemClock
 from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.polling import Polling
 from agent.toolkit.system.machine import boot_id
 from agent.toolkit.system.program import Credentials
 from agent.toolkit.threads import in_thread
@@ -229,8 +230,7 @@ class ServiceAdapter:
         try:
             async with asyncio.timeout(self._section.stop_timeout):
                 await self._request_stop()
-                while self._is_running():  # noqa: ASYNC110 - there is no event to wait for
-                    await asyncio.sleep(POLL_S)
+                await Polling(None, POLL_S).until(lambda: not self._is_running())
             if self._unfenceable_reason:
                 raise ActionError(self._unfenceable_reason)
         except (TimeoutError, ActionError):
@@ -364,11 +364,7 @@ class ServiceAdapter:
     async def _wait_until_running(self) -> bool:
         """Return whether its processes are found. Those that a command or systemd started may need a moment to appear."""
         is_started_indirectly = self._section.start is not None or self._section.unit is not None
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(APPEAR_TIMEOUT_S if is_started_indirectly else 0):
-                while not self._is_running():  # noqa: ASYNC110 - there is no event to wait for
-                    await asyncio.sleep(POLL_S)
-        return self._is_running()
+        return await Polling(APPEAR_TIMEOUT_S if is_started_indirectly else 0, POLL_S).until(self._is_running)
 
     async def _stop_unlocated(self) -> None:
         """Stop a service that was started, but whose processes are not in the directory or cgroup where fencing looks for them.

@@ -16,7 +16,6 @@ from actions.instance_process import (
     last_lines,
     oldest_age_s,
     parent_of,
-    poll_until,
     signal_process,
 )
 from tests.polling import eventually
@@ -70,16 +69,6 @@ def test_process_exists_until_its_last_thread_has_exited(tmp_path: Path) -> None
         child.kill()
         child.wait()
     assert not has_working_directory(child.pid, tmp_path)
-
-
-async def test_poll_until_repeats_until_the_condition_is_true() -> None:
-    answers = iter((False, False, True))
-
-    async def condition() -> bool:
-        return next(answers)
-
-    await poll_until(condition)
-    assert next(answers, None) is None
 
 
 def test_last_lines_are_read_from_the_given_offset(tmp_path: Path) -> None:

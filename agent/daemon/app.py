@@ -2,7 +2,6 @@
 
 Start order: configuration, state directory (one agent per node), coordinator, watchdog, groups, and the renewal of each lease that this
 node holds. Only then is subsystems.py imported, with the checks and HTTP: whatever this module imports delays that renewal.
-A node that is in no group imports neither groups.py nor group_subsystems.py, and so nothing of failover. Joining one restarts the agent.
 
 Stop order: the subsystems, then the groups (a running command finishes or is journaled) and files. The lease and the session are kept, so a
 restart within the ttl causes no failover. shutdown.py hands the groups over first if more than the agent is about to stop.
@@ -18,7 +17,6 @@ import signal
 import socket
 import sys
 from collections.abc import Callable, Mapping
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -30,15 +28,21 @@ from agent.configuration.group_spec import coordinator_sites, is_in_a_group, loc
 from agent.configuration.host_needs import require_os_users
 from agent.configuration.loader import digest_of, parse, read_text
 from agent.configuration.model import Configuration
+from agent.configuration.tokens import TokenFile
 from agent.coordination.coordinator import Coordinator
 from agent.coordination.measured import MeasuredCoordinator
 from agent.coordination.peers.keys import PeerKeyFile
 from agent.daemon.configuration_file import RELOAD_VARIABLE, fallback_for, save_copy, watch
+from agent.daemon.groups import Groups
 from agent.daemon.shutdown import Scope, shut_down
 from agent.daemon.state_lock import lock_state_directory
 from agent.decision.event_kind import EventKind
+from agent.engines.parts import parts_of
+from agent.group.disk.state_directory import StateDirectory, Writer
+from agent.group.fences.watchdog_client import WatchdogClient
+from agent.group.fences.watchdog_settings import needs_watchdog, watchdog_device
 from agent.node.parts import Parts
-from agent.node.wiring import open_coordinator, peers_of, tokens_of
+from agent.node.wiring import open_coordinator, peers_of
 from agent.reporting.events import EventLog
 from agent.reporting.log_setup import configure_logging
 from agent.reporting.metrics import Metrics
@@ -48,12 +52,11 @@ from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.security.masked_output import masked_output
 from agent.toolkit.system import sd_notify
 from agent.toolkit.system.capabilities import ALL_CAPABILITIES, clear_ambient, inherited_by_children
-from agent.toolkit.system.machine import boot_id
+from agent.toolkit.system.machine import boot_id, machine_id
 from agent.toolkit.system.memory import release_free_memory, use_single_arena
 from checks.loading import is_plugin
 
 if TYPE_CHECKING:
-    from agent.daemon.groups import Groups
     from agent.daemon.subsystems import Subsystems
 
 log = structlog.get_logger()
@@ -98,7 +101,6 @@ class App:
         self._reload_requested = asyncio.Event()
         self._must_restart = False
         self._shutdown: Scope | None = None
-        self._groups: Groups | None = None
         self._subsystems: Subsystems | None = None
 
     async def run(self, on_started: Callable[[], None]) -> int:
@@ -111,28 +113,27 @@ class App:
         loop.add_signal_handler(signal.SIGHUP, self._reload_requested.set)
         fallback = fallback_for(self._path, self._environment, self._node_option)
         text = read_text(self._path if fallback is None else fallback.path)
-        parts = await self._build(*self._load(text))
-        parts.configuration_digest = digest_of(text)
+        parts = await self._build(text)
+        groups = Groups(parts, self._environment)
+        await groups.build()
         gc.freeze()  # these objects are permanent, and scanning them would block lease renewals for 100 ms
         gc.enable()
         try:
             parts.audit.note(EventKind.AGENT_STARTED, None, None, f"quorate {agent.__version__} started on {parts.node}", pid=os.getpid())
-            if self._groups is not None:
-                await self._groups.start()
+            await groups.start()
             self._subsystems = await self._build_subsystems(parts)
             await self._subsystems.start(fallback)
             on_started()
             sd_notify.notify("READY=1")
             release_free_memory()
-            if self._groups is not None:
-                self._groups.on_agent_started()
+            groups.on_agent_started()
             await save_copy(text, self._environment)
-            code = await self._run_until_stopped(parts, self._subsystems, has_fallen_back=fallback is not None)
+            code = await self._run_until_stopped(parts, groups, self._subsystems, has_fallen_back=fallback is not None)
             if self._shutdown is not None:
                 await shut_down(parts.groups, self._shutdown)
             return code or (RESTART_REQUIRED if self._must_restart else 0)
         finally:
-            await self._stop(parts)
+            await self._stop(parts, groups)
 
     def dry_run(self) -> str:
         """Load the code and the files that a start needs, change nothing, and return the node's name. Raise what a start would raise.
@@ -141,15 +142,13 @@ class App:
         So is a file without a group that this node leads.
         """
         from agent.daemon.leaving import abandoned_primaries  # noqa: PLC0415 - not before the first renewal
-        from agent.engines.parts import parts_of  # noqa: PLC0415 - an engine's client library only when there is a group
         from agent.node.start_files import unusable_start_files  # noqa: PLC0415 - not before the first renewal
 
         configuration, node = self._load(read_text(self._path))
         require_os_users(configuration, node)
         if problems := (*unusable_start_files(configuration, node), *abandoned_primaries(configuration, node)):
             raise ConfigurationError(problems)
-        for module in ("groups", "subsystems", "group_subsystems"):
-            importlib.import_module(f"agent.daemon.{module}")
+        importlib.import_module("agent.daemon.subsystems")
         for name, group in configuration.groups.items():
             if not group.has_external_failover and (node in group.members or node in group.witnesses):
                 parts_of(configuration, name).probe(configuration, name)
@@ -170,11 +169,13 @@ class App:
             configuration = parse(text, str(self._path), self._environment)
         return seen_from(configuration, node), node
 
-    async def _build(self, configuration: Configuration, node: str) -> Parts:
+    async def _build(self, text: str) -> Parts:
+        configuration, node = self._load(text)
+        api = configuration.api
         clock = SystemClock()
         incarnation = f"{boot_id()[:8]}-{clock.nonce()}"
         require_os_users(configuration, node)
-        tokens = tokens_of(configuration)
+        tokens = None if api.tokens_file is None else TokenFile(api.tokens_file)
         directory = configuration.state_dir / node
         lock_fd = lock_state_directory(directory)
         audit = EventLog(clock, log)
@@ -185,44 +186,38 @@ class App:
 
         coordinators = {site: await connect(site) for site in coordinator_sites(configuration)}
         coordinator = coordinators.get(configuration.nodes[node].site or "") or await connect(None)
-        parts = Parts(
+        peer_keys = None if api.peer_key_file is None else PeerKeyFile(api.peer_key_file, clock)
+        return Parts(
             configuration=configuration,
+            configuration_digest=digest_of(text),
             node=node,
             incarnation=incarnation,
             clock=clock,
             directory=directory,
+            state_dir=StateDirectory.open(directory, Writer(boot_id(), machine_id(), incarnation)),
             lock_fd=lock_fd,
             coordinator=coordinator,
             coordinators=coordinators,
             audit=audit,
             metrics=metrics,
             tokens=tokens,
+            peer_keys=peer_keys,
+            peers=None if peer_keys is None else peers_of(configuration, node, peer_keys, clock),
+            watchdog=WatchdogClient(directory, clock, watchdog_device(configuration, node))
+            if needs_watchdog(configuration, node)
+            else None,
         )
-        if configuration.api.peer_key_file is not None:
-            parts.peer_keys = PeerKeyFile(configuration.api.peer_key_file, clock)
-            parts.peers = peers_of(configuration, node, parts.peer_keys, clock)
-        if is_in_a_group(configuration, node):
-            from agent.daemon.groups import Groups  # noqa: PLC0415 - only for a node in a group; no lease is being renewed yet
-
-            self._groups = Groups(parts, self._environment)
-            await self._groups.build()
-        return parts
 
     async def _build_subsystems(self, parts: Parts) -> Subsystems:
         """Import the rest of the agent in a thread, so that the renewals continue."""
         await import_in_thread("agent.daemon.subsystems")
         from agent.daemon.subsystems import Subsystems  # noqa: PLC0415 - see above
 
-        if self._groups is None:
-            return Subsystems(parts, self._path, self._environment)
-        await import_in_thread("agent.daemon.group_subsystems")
-        from agent.daemon.group_subsystems import GroupSubsystems  # noqa: PLC0415 - see above
-
-        return Subsystems(parts, self._path, self._environment, partial(GroupSubsystems, self._groups.state_dir))
+        return Subsystems(parts, self._path, self._environment)
 
     # ------------------------------------------------------------------ running
 
-    async def _run_until_stopped(self, parts: Parts, subsystems: Subsystems, *, has_fallen_back: bool) -> int:
+    async def _run_until_stopped(self, parts: Parts, groups: Groups, subsystems: Subsystems, *, has_fallen_back: bool) -> int:
         """Run until a stop is requested or a control loop fails, and return the exit code.
 
         A loop fails only because of a bug. The service manager then restarts the agent.
@@ -233,15 +228,14 @@ class App:
             watching = watch(self._path, lambda: parts.configuration_digest, self._reload_requested.set, is_rejected=has_fallen_back)
             tasks.append(asyncio.create_task(watching, name="watch the configuration"))
         try:
-            return await self._supervise(parts, subsystems, reload_task)
+            return await self._supervise(parts, groups, subsystems, reload_task)
         finally:
             for task in tasks:
                 task.cancel()
 
-    async def _supervise(self, parts: Parts, subsystems: Subsystems, reload_task: asyncio.Task[None]) -> int:
-        wake_ups = [self._stopping] if self._groups is None else [self._stopping, self._groups.watchdog_lost]
+    async def _supervise(self, parts: Parts, groups: Groups, subsystems: Subsystems, reload_task: asyncio.Task[None]) -> int:
         while not self._stopping.is_set():
-            events = {asyncio.create_task(event.wait()) for event in wake_ups}
+            events = {asyncio.create_task(event.wait()) for event in (self._stopping, groups.watchdog_lost)}
             await asyncio.wait({*events, reload_task}, timeout=SUPERVISION_INTERVAL_S, return_when=asyncio.FIRST_COMPLETED)
             for event_task in events:
                 event_task.cancel()
@@ -255,34 +249,28 @@ class App:
                     log.error("agent.failed", group=name, reason=repr(failure))
                     return 70
             subsystems.jobs.poll_markers()
-            if self._groups is not None:
-                await self._groups.ensure_watchdog()
+            await groups.ensure_watchdog()
         return 0
 
     async def _reload_loop(self, subsystems: Subsystems) -> None:
         """Reload the configuration on request. This is a separate task, because a large file or a slow disk must not delay supervision."""
-        reader = subsystems.file_reader(self._path, self._environment)
-        try:
-            while True:
-                await self._reload_requested.wait()
-                self._reload_requested.clear()
-                if await subsystems.reload(reader):
-                    self._must_restart = not self._stopping.is_set()
-                    self._stopping.set()
-                    return
-        finally:
-            reader.close()
+        while True:
+            await self._reload_requested.wait()
+            self._reload_requested.clear()
+            if await subsystems.reload():
+                self._must_restart = not self._stopping.is_set()
+                self._stopping.set()
+                return
 
-    async def _stop(self, parts: Parts) -> None:
+    async def _stop(self, parts: Parts, groups: Groups) -> None:
         """Stop all components, keeping each held lease and its session, and log what will happen if the agent is not restarted."""
         if self._subsystems is not None:
             await self._subsystems.stop()
-        stop_messages = {} if self._groups is None else await self._groups.stop()
+        stop_messages = await groups.stop()
         await asyncio.gather(*(coordinator.close() for coordinator in {parts.coordinator, *parts.coordinators.values()}))
         if parts.peers is not None:
             await parts.peers.close()
-        if self._groups is not None:
-            await self._groups.close_files()
+        await groups.close_files()
         os.close(parts.lock_fd)
         for name, sentence in stop_messages.items():
             parts.audit.note(EventKind.AGENT_STOPPED, name, None, sentence)

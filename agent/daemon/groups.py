@@ -29,11 +29,9 @@ from agent.group.disk.decision_record import RecordRing
 from agent.group.disk.decision_recorder import Recorder
 from agent.group.disk.journal import Journal, JournalEntry, JournalOutcome
 from agent.group.disk.persistent_state import PersistentGroupState
-from agent.group.disk.state_directory import StateDirectory, Writer
 from agent.group.failsafe_voter import FailsafeVoter, restore_saved_state
 from agent.group.fences.kernel_lease import build_kernel_lease, remove_stale_rules
-from agent.group.fences.watchdog_client import WatchdogClient
-from agent.group.fences.watchdog_settings import may_start_watchdog, needs_watchdog, watchdog_device
+from agent.group.fences.watchdog_settings import may_start_watchdog
 from agent.group.loop import GroupLoop, LoopCallbacks
 from agent.group.runtime_state import GroupRuntimeState
 from agent.node.parts import Parts
@@ -46,7 +44,6 @@ from agent.toolkit.files import StorageError
 from agent.toolkit.instant import Instant, remaining_s
 from agent.toolkit.polling import Polling
 from agent.toolkit.resolver import is_address
-from agent.toolkit.system.machine import boot_id, machine_id
 
 if TYPE_CHECKING:
     from agent.engines.sentinel.loop import SentinelLoop
@@ -94,18 +91,15 @@ class Groups:
     def __init__(self, parts: Parts, environment: Mapping[str, str]) -> None:
         self._parts = parts
         self._environment = environment
-        self.state_dir = StateDirectory.open(parts.directory, Writer(boot_id(), machine_id(), parts.incarnation))
         self._journal = Journal.open(parts.directory, parts.incarnation, parts.clock)
         self._decision_records = RecordRing.open(parts.directory)
         self.watchdog_lost = asyncio.Event()
 
     async def build(self) -> None:
-        """Add the watchdog's client and the groups to the agent's parts."""
+        """Add the groups to the agent's parts."""
         parts = self._parts
         configuration = parts.configuration
         node = parts.node
-        if needs_watchdog(configuration, node):
-            parts.watchdog = WatchdogClient(parts.directory, parts.clock, watchdog_device(configuration, node))
         for name, group in configuration.groups.items():
             spec = group_spec_of(configuration, name)
             if node in spec.nodes and group.has_external_failover:
@@ -124,7 +118,7 @@ class Groups:
         node = parts.node
         group = parts.configuration.groups[spec.name]
         vips = build_vips(name, group, node, spec.site_of(node)) if node in group.members else ()
-        persistent_state = PersistentGroupState(self.state_dir, name)
+        persistent_state = PersistentGroupState(parts.state_dir, name)
         loop = build_sentinel_loop(parts.configuration, name, node, parts.clock, parts.audit, persistent_state, hooks_of(group), vips)
         reporter = SentinelReporter(name, node, parts.clock, parts.audit, parts.metrics, parts.coordinator)
         loop.on_verdict = reporter.on_verdict
@@ -134,7 +128,7 @@ class Groups:
     def _build_group(self, spec: GroupSpec) -> GroupLoop:
         parts = self._parts
         engine = parts_of(parts.configuration, spec.name)
-        persistent_state = PersistentGroupState(self.state_dir, spec.name)
+        persistent_state = PersistentGroupState(parts.state_dir, spec.name)
         highest = persistent_state.state.highest
         runtime_state = GroupRuntimeState(parts.node, parts.incarnation, spec, highest)
         runtime_state.is_agent_starting = True
@@ -168,7 +162,7 @@ class Groups:
         )
         parts.failsafe_voters[spec.name] = FailsafeVoter(runtime_state, persistent_state, parts.clock)
         runtime_state.last_hook_run = persistent_state.state.told
-        reporter = GroupReporter(parts.audit, parts.metrics, parts.clock, coordinator, self.state_dir.last_seen(spec.name))
+        reporter = GroupReporter(parts.audit, parts.metrics, parts.clock, coordinator, parts.state_dir.last_seen(spec.name))
         reporter.drill_note = partial(parts.drill_note, spec.name)
         parts.watches[spec.name] = reporter.watch
         recorder = Recorder(self._decision_records, parts.clock)
@@ -305,4 +299,4 @@ class Groups:
     async def close_files(self) -> None:
         await self._journal.close()
         await self._decision_records.close()
-        self.state_dir.close()
+        self._parts.state_dir.close()

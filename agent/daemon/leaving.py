@@ -17,7 +17,6 @@ from agent.coordination.deletion import delete_keys
 from agent.decision.election.quorum import is_fresh
 from agent.decision.lease import group_prefix, history_prefix, member_key
 from agent.engines.parts import parts_of
-from agent.group.disk.state_directory import StateDirectory
 from agent.group.fences.kernel_lease import remove_stale_rules
 from agent.group.loop import GroupLoop
 from agent.node.parts import Parts
@@ -101,7 +100,7 @@ async def release_from_watchdog(parts: Parts, names: Sequence[str]) -> None:
             raise ConfigurationError((f"the watchdog still guards {name}: {error}. {advice}",)) from None
 
 
-async def leave(parts: Parts, state_dir: StateDirectory, name: str, reloaded: Configuration) -> list[str]:
+async def leave(parts: Parts, name: str, reloaded: Configuration) -> list[str]:
     """Stop managing the group, and remove what this node has stored about it. The leader also removes its keys. Return what failed."""
     failures = []
     is_renamed = _new_name(parts, name, reloaded) is not None
@@ -125,7 +124,7 @@ async def leave(parts: Parts, state_dir: StateDirectory, name: str, reloaded: Co
         except CoordinationError as error:
             failures.append(f"its keys remain in the coordinator: {error}")
     try:
-        await state_dir.remove(name)
+        await parts.state_dir.remove(name)
     except StorageError as error:
         failures.append(f"its state files remain: {error}")
     for failure in failures:

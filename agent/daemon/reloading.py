@@ -2,30 +2,31 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import structlog
 
 from agent.configuration.engine_section import seen_from
 from agent.configuration.group_spec import group_spec_of, is_in_a_group
 from agent.configuration.host_needs import missing_users_and_files
-from agent.configuration.loader import parse, read_text
+from agent.configuration.loader import locate_problems, parse, read_text
 from agent.configuration.model import Configuration
 from agent.configuration.restart_only import RestartNeeded, refuse_restart_only
 from agent.configuration.tokens import load_tokens
 from agent.decision.group import GroupSpec
+from agent.engines.contract import SettingsRefused, SupportsSettings
+from agent.group.loop import GroupLoop
 from agent.monitoring.catalogue import catalogue_of
 from agent.monitoring.scheduler import ScheduledCheck
+from agent.monitoring.worker.pool import WorkerPool
+from agent.monitoring.worker.validation import validate_in_child
 from agent.node.start_files import unusable_start_files
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.threads import JobTimeout, Ticket, Worker
+from agent.toolkit.threads import JobTimeout, Ticket, Worker, in_thread
 from checks.loading import is_plugin
-
-if TYPE_CHECKING:
-    from agent.monitoring.worker.pool import WorkerPool
 
 log = structlog.get_logger()
 READ_TIMEOUT_S = 60.0
@@ -77,8 +78,6 @@ class FileReader:
             text = read_text(self.path)
             configuration = seen_from(parse(text, str(self.path), self._environment, skip_plugins=self._pool is not None), self._node)
             if self._pool is not None and _needs_plugin_validation(running, configuration, self._node):
-                from agent.monitoring.worker.validation import validate_in_child  # noqa: PLC0415 - not before the first renewal
-
                 validate_in_child(self.path, self._environment)
             try:
                 refuse_restart_only(running, configuration)
@@ -97,6 +96,22 @@ class FileReader:
             return await self._worker.run(load_and_validate, READ_TIMEOUT_S)
         except JobTimeout:
             raise ConfigurationError((f"timed out after {READ_TIMEOUT_S:g} s reading {self.path}",)) from None
+
+    async def apply_settings(self, groups: Mapping[str, GroupLoop], running: Configuration, reloaded: Configuration) -> tuple[str, ...]:
+        """Apply the file's settings to this node's servers, and describe them. If one refuses, restore the others and raise an error."""
+        all_services: dict[str, object] = {name: loop.context.service for name, loop in groups.items()}
+        services = [(name, service) for name, service in all_services.items() if isinstance(service, SupportsSettings)]
+        notes: list[str] = []
+        for number, (name, service) in enumerate(services):
+            try:
+                notes += (f"{name}: {note}" for note in await service.apply_settings(reloaded))
+            except SettingsRefused as error:
+                for _, changed in services[:number]:
+                    with contextlib.suppress(SettingsRefused):
+                        await changed.apply_settings(running)
+                problems = await in_thread(locate_problems, self.path, self._environment, error.problems)
+                raise ConfigurationError(problems) from None
+        return tuple(notes)
 
     def close(self) -> None:
         self._worker.stop()

@@ -4,28 +4,32 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
 
 from agent.configuration.group_spec import coordinator_sites
 from agent.configuration.model import Configuration
 from agent.configuration.restart_only import RestartNeeded
 from agent.coordination.same_store import require_same_store
+from agent.daemon.leaving import groups_to_leave, release_from_watchdog
+from agent.group.loop import GroupLoop
 from agent.node.parts import Parts
 from agent.node.wiring import open_coordinator
 from agent.toolkit.errors import ConfigurationError, CoordinationError
-
-if TYPE_CHECKING:
-    from agent.group.loop import GroupLoop
 
 MIN_TTL_FOR_RESTART_S = 4.0
 """The minimum lease ttl with which a leader may restart its agent. A restart takes about a second, or three on a busy host."""
 
 
-async def require_same_state(parts: Parts, change: RestartNeeded) -> None:
-    """Raise ConfigurationError unless the restarted agent would find the same state directory and coordinators."""
+async def prepare_restart(parts: Parts, change: RestartNeeded) -> tuple[str, ...]:
+    """Return the groups that the agent must leave before it restarts. Raise ConfigurationError if it must not restart."""
     if change.moves_state:
         raise change
     await _require_same_coordinators(parts, change.configuration)
+    leaving = groups_to_leave(parts, change.configuration)
+    if expiring := groups_with_a_short_lease(parts.groups):
+        reason = f"this node is the leader of {', '.join(expiring)}, whose lease would expire during a restart of the agent"
+        raise ConfigurationError((f"{reason}. Run `quorate switchover`, then reload again", *change.problems))
+    await release_from_watchdog(parts, leaving)
+    return leaving
 
 
 def groups_with_a_short_lease(groups: Mapping[str, GroupLoop]) -> list[str]:

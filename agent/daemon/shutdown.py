@@ -8,15 +8,12 @@ from __future__ import annotations
 import signal
 from collections.abc import Mapping
 from enum import Enum
-from typing import TYPE_CHECKING
 
 import structlog
 
+from agent.group.loop import GroupLoop
 from agent.toolkit.polling import Polling
 from agent.toolkit.system import sd_notify
-
-if TYPE_CHECKING:
-    from agent.group.loop import GroupLoop
 
 log = structlog.get_logger()
 

@@ -2,195 +2,277 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
-from dataclasses import replace
+from collections.abc import Callable
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 import agent
-from agent.coordination.coordinator import Coordinator
 from agent.coordination.health_report import UptimeQuery
-from agent.monitoring.availability.calculation import combine
+from agent.coordination.reading import LONG_AGO_S
+from agent.decision.context import UNREACHABLE_AFTER_PERIODS
+from agent.decision.election.quorum import is_fresh
+from agent.decision.operator.order_advice import Advice, advice
+from agent.decision.sites import view_for_display
+from agent.decision.view import CoordinationView, RefusalCause, View
+from agent.group.fences.watchdog_client import WatchdogClient
+from agent.jobs.service import Jobs
 from agent.monitoring.availability.history import AvailabilityHistory
-from agent.monitoring.availability.report import Day, UptimeReport
-from agent.monitoring.check_report import CheckReport, check_report, descriptions_of
-from agent.monitoring.cloudspaces import cloudspace_status
+from agent.monitoring.availability.report import UptimeReport
+from agent.monitoring.check_report import CheckReport, check_report, check_status, descriptions_of
 from agent.monitoring.gates import GateKeeper
-from agent.monitoring.overview import NodeOverview, Overview, node_overview
-from agent.monitoring.scheduler import CheckState, Scheduler
-from agent.notifications.notifications import Notifications
+from agent.monitoring.overview import Overview
+from agent.monitoring.result_exchange import ResultExchange
+from agent.monitoring.scheduler import Scheduler
+from agent.monitoring.silences import Silences
+from agent.node.parts import Parts
+from agent.preconditions.runner import PreconditionRunner
 from agent.remediation.remediations import Remediations
 from agent.reporting.check_verdicts import check_verdicts
 from agent.reporting.events import EventLog
-from agent.reporting.job_status import JobsStatus
+from agent.reporting.explanation import Explanation, build_explanation
+from agent.reporting.group_status import build_group_status, reason_statuses, sync_wait_status
+from agent.reporting.group_watch import GroupWatch
 from agent.reporting.other_nodes import with_hosts
+from agent.reporting.precondition_status import with_findings
+from agent.reporting.state_report import state_report
 from agent.reporting.status import (
-    CheckStatus,
     CoordinationStatus,
     GateStatus,
     GroupStatus,
     HaStatus,
-    SilenceStatus,
+    MemberStatus,
+    Role,
     StatusDocument,
+    WatchdogStatus,
+    WritesStatus,
 )
-from agent.toolkit.clock import Clock
-from agent.toolkit.instant import NANOSECONDS, Instant
-from agent.toolkit.threads import in_thread
+from agent.reporting.usable_roles import UsableRoles, usable_roles
+from agent.reporting.verdict import with_verdict
+from agent.reporting.write_availability import WriteAvailability
+from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.traffic.service import Traffic
 
 if TYPE_CHECKING:
-    from agent.daemon.group_status_service import GroupStatusService
     from agent.jobs.control import JobControl
-    from agent.jobs.service import Jobs
-    from agent.preconditions.runner import PreconditionRunner
-    from agent.reporting.explanation import Explanation
-    from agent.reporting.usable_roles import UsableRoles
-    from agent.traffic.service import Traffic
     from agent.traffic.split import TrafficSplit
 
 
-class StatusService:
-    """Provides one agent's status to the HTTP API. `groups` is None on a node that is in no group."""
+COORDINATOR_TIMEOUT_S = 10.0
+"""An agent is not ready if the coordinator has not responded for this long, or for three renew periods if that is longer."""
 
-    def __init__(
-        self,
-        node: str,
-        clock: Clock,
-        coordinator: Coordinator,
-        groups: GroupStatusService | None,
-        scheduler: Scheduler,
-        audit: EventLog,
-        history: AvailabilityHistory,
-        problems: Callable[[], Iterable[str]] = tuple,
-        gates: GateKeeper | None = None,
-        remediations: Remediations | None = None,
-        notifications: Notifications | None = None,
-        silences: Callable[[], tuple[SilenceStatus, ...]] = tuple,
-    ) -> None:
-        self._node = node
-        self._clock = clock
-        self._coordinator = coordinator
-        self._groups = groups
-        self._scheduler = scheduler
-        self._audit = audit
-        self._problems = problems
-        self._gates = gates
-        self._remediations = remediations
-        self._notifications = notifications
-        if notifications is not None:
-            notifications.status = self.status
-        self._silences = silences
-        self._history = history
-        if gates is not None:
-            gates.overviews.build_local_overview = self._local_overview
-            gates.uptime.local_part = history.part
-        self.job_service: Jobs | None = None
-        self.traffic: Traffic | None = None
-        self.preconditions: PreconditionRunner | None = None
+
+@dataclass
+class StatusService:
+    """Provides one agent's status to the HTTP API."""
+
+    _parts: Parts
+    _scheduler: Scheduler
+    _history: AvailabilityHistory
+    _results: ResultExchange
+    _gates: GateKeeper
+    _silences: Silences
+    _remediations: Remediations
+    _traffic: Traffic
+    _jobs: Jobs
+    _preconditions: PreconditionRunner
+    _problems: Callable[[], tuple[str, ...]]
+
+    def __post_init__(self) -> None:
+        self._started_at = self._parts.clock.now()
 
     def status(self) -> StatusDocument:
         """Return this node's complete status document, as of now."""
-        now = self._clock.now()
+        parts = self._parts
+        now = parts.clock.now()
+        wall_s = parts.clock.wall_s()
         gates = self.gates()
-        is_disconnected = any(component is not None and component.is_disconnected for component in (self._gates, self.traffic))
+        age_s = self._response_age_s(now)
+        is_disconnected = self._results.is_disconnected or self._traffic.is_disconnected
         document = StatusDocument(
             version=agent.__version__,
-            node=self._node,
-            wall_s=self._clock.wall_s(),
-            coordination=CoordinationStatus(self._coordinator.description, not is_disconnected, None),
-            checks=tuple(self._check(state, now) for _, state in sorted(self._scheduler.states().items())),
-            groups=(),
-            watchdog=None,
-            state_problems=(*self._problems(), *(() if self._notifications is None else self._notifications.problems)),
+            node=parts.node,
+            wall_s=wall_s,
+            coordination=CoordinationStatus(parts.coordinator.description, self._is_up(age_s) and not is_disconnected, age_s),
+            checks=tuple(check_status(state, now, wall_s) for _, state in sorted(self._scheduler.states().items())),
+            groups=tuple(status for name in sorted(parts.group_names) if (status := self._group(name, now)) is not None),
+            preconditions=self._preconditions.results(),  # after the groups, whose status runs the comparisons
+            watchdog=None if parts.watchdog is None else _watchdog_status(parts.watchdog),
+            state_problems=self._problems(),
             gates=gates,
-            ha=None if self._gates is None else self._gates.ha(gates),
-            others=() if self._gates is None else self._gates.other_nodes(),
-            remediations=None if self._remediations is None else self._remediations.status,
+            ha=self._gates.ha(gates),
+            others=self._results.other_nodes(),
+            remediations=self._remediations.status,
             measurements=descriptions_of(self._scheduler.states().values()),
-            jobs=JobsStatus() if self.job_service is None else self.job_service.status,
-            backups=() if self.job_service is None else self.job_service.backups,
-            traffic=() if self.traffic is None else self.traffic.status,
-            silences=self._silences(),
+            jobs=self._jobs.status,
+            backups=self._jobs.backups,
+            traffic=self._traffic.status,
+            silences=self._silences.active(),
         )
-        if self._groups is not None:
-            document = self._groups.add_to(document, now)
-        if self.preconditions is not None:  # after the groups, whose status runs the comparisons
-            document = replace(document, preconditions=self.preconditions.results())
-        document = with_hosts(document, {} if self._gates is None else self._gates.addresses)
+        document = with_hosts(document, {name: node.address for name, node in parts.configuration.nodes.items()})
         return replace(document, check_verdicts=check_verdicts(document))
 
     async def overview(self) -> Overview:
-        if self._gates is None:
-            return Overview((await self._local_overview(),))
-        return await self._gates.overviews.read(node.name for node in self._gates.other_nodes() if node.configured_checks)
-
-    async def _local_overview(self) -> NodeOverview:
-        days = await self._history.days()
-        states = sorted(self._scheduler.states().items())
-        now = self._clock.now()
-        records = [(self._check(state, now), state.recent, days.get(name, Day())) for name, state in states]
-        descriptions = descriptions_of(state for _, state in states)
-        return await in_thread(node_overview, self._node, self._clock.wall_s(), records, descriptions)
+        return await self._results.overview()
 
     def wall_ms(self) -> int:
         return self._history.wall_ms()
 
     async def uptime(self, query: UptimeQuery) -> UptimeReport:
-        query = replace(query, identity=self._clock.nonce())
-        parts = {self._node: await self._history.part(query)}
-        if self._gates is not None:
-            parts |= await self._gates.uptime.ask(query, [node.name for node in self._gates.other_nodes()])
-        return await in_thread(combine, query, parts, self._history.definitions)
+        return await self._results.uptime(query)
 
     def gates(self) -> tuple[GateStatus, ...]:
-        return () if self._gates is None else self._gates.gates()
+        return self._gates.gates()
 
     def ha(self) -> HaStatus | None:
-        return None if self._gates is None else self._gates.ha(self.gates())
-
-    def group(self, name: str) -> GroupStatus | None:
-        return None if self._groups is None else self._groups.group(name)
+        return self._gates.ha(self.gates())
 
     def split(self, name: str) -> TrafficSplit | None:
-        return None if self.traffic is None else self.traffic.splits.get(name)
+        return self._traffic.splits.get(name)
 
     async def check(self, name: str) -> CheckReport | None:
         state = self._scheduler.states().get(name)
         if state is None:
             return None
-        return check_report(self._check(state, self._clock.now()), state, await self._history.day(name))
-
-    def _check(self, state: CheckState, now: Instant) -> CheckStatus:
-        last = state.last
-        since = state.since
-        return CheckStatus(
-            name=state.name,
-            kind=state.scheduled.check.kind,
-            level=state.scheduled.check.level.value,
-            status=state.status.value,
-            sentence=state.sentence,
-            since_wall_s=None if since is None else self._clock.wall_s() - (now.boot_ns - since.boot_ns) / NANOSECONDS,
-            latency_s=None if last is None else last.latency_s,
-            last_run_wall_s=state.ran_wall_s,
-            every_s=state.scheduled.every_s,
-            part=state.scheduled.check.part,
-            cloudspace=cloudspace_status(None if last is None else last.facts, state.facts),
-            severity=state.scheduled.severity.value,
-            causes=state.causes,
-            measurements=state.measured.samples,
-            labels=dict(state.scheduled.labels),
-        )
-
-    def readiness(self) -> tuple[bool, str]:
-        return (True, "running") if self._groups is None else self._groups.readiness()
-
-    def usable_roles(self, group: str) -> UsableRoles | None:
-        return None if self._groups is None else self._groups.usable_roles(group)
-
-    def explain(self, group: str) -> Explanation | None:
-        return None if self._groups is None else self._groups.explain(group)
+        clock = self._parts.clock
+        return check_report(check_status(state, clock.now(), clock.wall_s()), state, await self._history.day(name))
 
     def audit(self) -> EventLog:
-        return self._audit
+        return self._parts.audit
 
     async def jobs(self) -> JobControl:
-        assert self.job_service is not None
-        return await self.job_service.control()
+        return await self._jobs.control()
+
+    def group(self, name: str) -> GroupStatus | None:
+        return self._group(name, self._parts.clock.now()) if name in self._parts.group_names else None
+
+    def _is_up(self, age_s: float | None) -> bool:
+        """Return whether the coordinator counts as reachable, given that it last responded `age_s` seconds ago.
+
+        With only Sentinel groups it always does, because they do not poll the coordinator. Otherwise the limit allows for an idle group,
+        which receives a response only once per lease renewal interval.
+        """
+        periods_s = (UNREACHABLE_AFTER_PERIODS * loop.view.group.renew_s for loop in self._parts.groups.values() if loop.view is not None)
+        return not self._parts.groups or (age_s is not None and age_s <= max([COORDINATOR_TIMEOUT_S, *periods_s]))
+
+    def _response_age_s(self, now: Instant) -> float | None:
+        response_times = [_local_coordination(loop.view).last_read_at for loop in self._parts.groups.values() if loop.view is not None]
+        ages = [observer_elapsed_s(moment, now) for moment in response_times if moment is not None]
+        return min(ages, default=None)
+
+    def _group(self, name: str, now: Instant) -> GroupStatus | None:
+        results = self._preconditions.compare(name)
+        if name in self._parts.sentinel_groups:
+            return with_verdict(with_findings(self._parts.sentinel_groups[name].status(), results, None, now), self._parts.node)
+        loop = self._parts.groups[name]
+        if loop.view is None or loop.decision is None:
+            return None
+        decision = loop.decision
+        rule = "" if decision.acting_rule is None else decision.acting_rule.name
+        view = loop.fresh_view()
+        report = state_report(loop.view, decision)
+        status = build_group_status(view, decision.situation.value, report, rule, decision.forecast.blocking, now)
+        blockers = tuple(dict.fromkeys(reason.blocker.value for reason in decision.forecast.reasons))
+        reasons = reason_statuses(decision.forecast.reasons)
+        members = tuple(self._with_known_heartbeat_age(member, now) for member in status.members)
+        sync_wait = sync_wait_status(decision.sync_wait, now)
+        restart = loop.context.runtime_state.restart_reason
+        full_status = replace(status, members=members, blockers=blockers, reasons=reasons, sync_wait=sync_wait, restart_wanted=restart)
+        full_status = with_findings(full_status, results, view_for_display(view, now), now)
+        watch = self._parts.watches.setdefault(name, GroupWatch())
+        watch.observe(view, decision.sync_wait, now, self._parts.clock.wall_s())
+        return complete_status(
+            watch, full_status, view, decision.forecast.candidates, now, advice(decision.context, self._parts.clock.wall_s())
+        )
+
+    def _with_known_heartbeat_age(self, member: MemberStatus, now: Instant) -> MemberStatus:
+        """Clear the heartbeat age of a member that has not reported since this agent started, because its true age is unknown."""
+        max_age_s = observer_elapsed_s(self._started_at, now) + LONG_AGO_S / 2
+        has_reported = member.heartbeat_age_s is not None and member.heartbeat_age_s <= max_age_s
+        return member if has_reported else replace(member, heartbeat_age_s=None)
+
+    def readiness(self) -> tuple[bool, str]:
+        """Return whether the agent is running and can reach the coordinator, with a message."""
+        for name, loop in self._parts.groups.items():
+            if loop.task_error is not None:
+                return False, f"the control loop of group {name} has stopped"
+            if loop.decision is None:
+                return False, f"group {name} has not been evaluated yet"
+        if failed_groups := [name for name, sentinel in self._parts.sentinel_groups.items() if sentinel.failed is not None]:
+            return False, f"the control loop of group {failed_groups[0]} has stopped"
+        if not self._is_up(self._response_age_s(self._parts.clock.now())):
+            return False, "the coordinator is unreachable"
+        return True, "running"
+
+    def usable_roles(self, group: str) -> UsableRoles | None:
+        if group in self._parts.sentinel_groups:
+            return self._parts.sentinel_groups[group].serves()
+        loop = self._parts.groups.get(group)
+        return None if loop is None or loop.view is None else usable_roles(loop.fresh_view(), self._parts.clock.now())
+
+    def explain(self, group: str) -> Explanation | None:
+        if group in self._parts.sentinel_groups:
+            status = self.group(group)
+            assert status is not None
+            return replace(self._parts.sentinel_groups[group].explain(), warnings=status.warnings, findings=status.findings)
+        loop = self._parts.groups.get(group)
+        status = self.group(group)
+        if loop is None or loop.decision is None or status is None:
+            return None
+        explanation = build_explanation(
+            group, self._parts.node, loop.decision, loop.context.runtime_state.duplicate_names(self._parts.clock.now())
+        )
+        errors = tuple((member.name, member.last_error) for member in status.members if member.last_error)
+        writes = status.writes
+        refused = f"{writes.node}: {writes.sentence}" if writes is not None and writes.cause else ""
+        return replace(explanation, last_errors=errors, warnings=status.warnings, writes_refused=refused, findings=status.findings)
+
+
+def complete_status(
+    watch: GroupWatch, group: GroupStatus, view: View, candidates: tuple[str, ...], now: Instant, advice: Advice | None = None
+) -> GroupStatus:
+    """Add the write availability, lag, failover candidates, sites and verdict to the group's status, as of the last observation."""
+    assert watch.writes is not None, "observe() must be called first"
+    writes = watch.writes
+    sites = watch.sites_of(view)
+    view = view_for_display(view, now)
+    writes_status = WritesStatus(
+        writes.accepts_writes, writes.node, max(0.0, observer_elapsed_s(writes.since, now)), writes.sentence, _cause(writes, view)
+    )
+    members = tuple(_with_lag(watch, member, view, now) for member in group.members)
+    status = replace(group, members=members, writes=writes_status, heirs=candidates, changed_wall_s=watch.changed_wall_s)
+    return with_verdict(status if sites is None else replace(status, sites=sites.sites(view, now)), view.node, advice)
+
+
+def _with_lag(watch: GroupWatch, member: MemberStatus, view: View, now: Instant) -> MemberStatus:
+    member_view = view.members.get(member.name)
+    if member.role is not Role.STANDBY or member_view is None or not is_fresh(member_view, view.group.renew_s, now):
+        return member
+    return replace(member, lag_s=watch.lag.lag_s(member_view.position, now))
+
+
+def _cause(writes: WriteAvailability, view: View) -> str:
+    """Return why a running primary refuses writes. An older agent names no cause, and a newer one may name one that is unknown here."""
+    member = view.members.get(writes.node or "")
+    if writes.accepts_writes is not False or member is None or not member.write_refusal or member.write_refusal != writes.sentence:
+        return ""
+    return member.refusal_cause if member.refusal_cause in tuple(RefusalCause) else RefusalCause.OTHER.value
+
+
+def _local_coordination(view: View) -> CoordinationView:
+    """Return the view of the coordinator in this node's own site. Each group's status shows whether the other one is reachable."""
+    return view.coordination if view.standby_site is None or view.node in view.group.voters else view.standby_site.coordination
+
+
+def _watchdog_status(watchdog: WatchdogClient) -> WatchdogStatus:
+    """Return the status from the watchdog's greeting. Only the state of its device changes while the watchdog runs."""
+    greeting = watchdog.greeting
+    if greeting is None:
+        return WatchdogStatus(alive=False)
+    return WatchdogStatus(
+        alive=True,
+        pid=greeting.pid,
+        memory_locked=greeting.memory_locked,
+        real_time=greeting.real_time,
+        oom_protected=greeting.oom_protected,
+        device=greeting.device,
+    )

@@ -6,32 +6,39 @@ app.py imports this module in a thread after the first renewal. The control loop
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import structlog
 
 from agent.configuration.address import host_and_port
+from agent.configuration.engine_section import service_of
 from agent.configuration.loader import digest_of
+from agent.configuration.model import Configuration
 from agent.configuration.restart_only import RestartNeeded
 from agent.coordination.peers.signing import PeerVerifier
+from agent.daemon.client_routing import ClientRouting
 from agent.daemon.configuration_file import Fallback, save_copy
+from agent.daemon.leaving import leave
 from agent.daemon.reload_result import ReloadResult, write_result
 from agent.daemon.reloading import FileReader, report_refusal
-from agent.daemon.restarting import require_same_state
+from agent.daemon.restarting import prepare_restart
 from agent.daemon.status_service import StatusService
 from agent.decision.severity import SKIPPED
+from agent.decision.view import ServiceState
+from agent.engines.contract import SupportsHealthChecks
 from agent.jobs.host import Host
 from agent.jobs.service import Jobs
 from agent.monitoring.availability.history import AvailabilityHistory
 from agent.monitoring.catalogue import catalogue_of
-from agent.monitoring.check_report import count_run, note_change
+from agent.monitoring.check_report import count_run, note_change, notify_service
 from agent.monitoring.gates import GateKeeper
 from agent.monitoring.heartbeats import Heartbeats
+from agent.monitoring.result_exchange import ResultExchange
 from agent.monitoring.scheduler import CheckState, ScheduledCheck, Scheduler
 from agent.monitoring.silences import Silences
+from agent.monitoring.worker.pool import WorkerPool
 from agent.node.parts import Parts
 from agent.notifications.notifications import Notifications
 from agent.operations.groups import GroupOperations
@@ -40,7 +47,6 @@ from agent.preconditions.runner import PreconditionRunner
 from agent.remediation.remediations import Remediations
 from agent.reporting.metrics import CheckKey
 from agent.reporting.status import GroupStatus, StatusDocument
-from agent.toolkit.background_import import import_in_thread
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.system.open_files import raise_open_files_limit
 from agent.toolkit.threads import in_thread
@@ -49,50 +55,55 @@ from agent.traffic.service import Traffic
 from agent.web.access import Access
 from agent.web.peers import PeerHandlers
 from agent.web.server import RunningServer, make_app, serve
-from agent.web.source import NoGroups, Sources
-
-if TYPE_CHECKING:
-    from agent.daemon.group_subsystems import GroupSubsystems
-    from agent.monitoring.worker.pool import WorkerPool
+from agent.web.source import Sources
 
 log = structlog.get_logger()
 
 
 class Subsystems:
-    """The subsystems of one agent. `build_groups` is None on a node that is in no group."""
+    """The subsystems of one agent."""
 
-    def __init__(
-        self,
-        parts: Parts,
-        configuration_path: Path,
-        environment: Mapping[str, str],
-        build_groups: Callable[[RunningAgent], GroupSubsystems] | None = None,
-    ) -> None:
+    def __init__(self, parts: Parts, configuration_path: Path, environment: Mapping[str, str]) -> None:
         self._parts = parts
         self._environment = environment
+        self._routing = ClientRouting(parts)
         self._history = AvailabilityHistory(parts.node, parts.directory, parts.clock, self._silenced_checks)
         self._scheduler = Scheduler(parts.clock, on_run=self._record_run, is_idle=self._is_check_idle)
-        self._gates = GateKeeper(parts.node, parts.clock, parts.coordinator, self._scheduler, parts.audit)
-        shared_args = (parts.node, parts.clock, parts.coordinator, self._gates, parts.audit)
+        self._results = ResultExchange(parts.node, parts.clock, parts.coordinator, self._scheduler, self._history)
+        self._gates = GateKeeper(parts.node, parts.clock, self._results, parts.audit)
+        self._operations = GroupOperations(parts.clock, parts.coordinator, parts.audit, parts.groups, parts.sentinel_groups)
+        shared_args = (parts.node, parts.clock, parts.coordinator, self._results, parts.audit)
         self._silences = Silences(parts.clock, parts.coordinator, parts.audit)
         self._heartbeats = Heartbeats(parts.clock)
-        self._remediations = Remediations(*shared_args, parts.groups, parts.sentinel_groups, self._silences)
-        self._notifications = Notifications(*shared_args, parts.metrics, parts.directory)
+        self._remediations = Remediations(*shared_args, self._operations, self._silences)
+        self._notifications = Notifications(parts, self._results, self._document)
         self._traffic = Traffic(TrafficContext(*shared_args, parts.directory))
-        self._operations = GroupOperations(parts.clock, parts.coordinator, parts.audit, parts.groups, parts.sentinel_groups)
         self.jobs = self._build_jobs()
         parts.jobs_status = lambda: self.jobs.status
         agent = RunningAgent(
             parts, self._scheduler, configuration_path, environment, lambda: self._history.save_error, self.jobs.backup_problem
         )
-        self._groups = None if build_groups is None else build_groups(agent)
-        self._preconditions = PreconditionRunner(agent) if self._groups is None else self._groups.preconditions
-        self._access = Access(parts.tokens, private=parts.configuration.api.private)
+        self._preconditions = PreconditionRunner(agent)
         self._reload_errors: list[str] = []
         """Why the last reload failed."""
-        self._status = self._build_status()
-        self._workers: WorkerPool | None = None
+        self._leaving: Mapping[str, Configuration] = {}
+        """The groups to leave when the agent stops, each with the configuration that lacks it."""
+        self._status = StatusService(
+            parts,
+            self._scheduler,
+            self._history,
+            self._results,
+            self._gates,
+            self._silences,
+            self._remediations,
+            self._traffic,
+            self.jobs,
+            self._preconditions,
+            self._problems,
+        )
+        self._workers = WorkerPool(parts.clock) if parts.group_names else None
         """The pool that runs the checks. None on a node that is in no group, where checks run in the agent itself."""
+        self._reader = FileReader(configuration_path, environment, parts.node, self._workers)
         self._serving: RunningServer | None = None
 
     def _build_jobs(self) -> Jobs:
@@ -107,51 +118,33 @@ class Subsystems:
     def _group_status(self, name: str) -> GroupStatus | None:
         return self._status.group(name)
 
-    def _build_status(self) -> StatusService:
-        parts = self._parts
-        groups = self._groups
-        status = StatusService(
-            parts.node,
-            parts.clock,
-            parts.coordinator,
-            None if groups is None else groups.status,
-            self._scheduler,
-            parts.audit,
-            self._history,
-            problems=lambda: (*self._reload_errors, *(() if groups is None else groups.problems)),
-            gates=self._gates,
-            remediations=self._remediations,
-            notifications=self._notifications,
-            silences=self._silences.active,
-        )
-        status.job_service = self.jobs
-        status.traffic = self._traffic
-        status.preconditions = self._preconditions
-        return status
+    def _problems(self) -> tuple[str, ...]:
+        return *self._parts.state_dir.problems, *self._reload_errors, *self._routing.problems, *self._notifications.problems
 
     async def start(self, fallback: Fallback | None) -> None:
         """Start all subsystems. The HTTP server starts last. `fallback` is the copy of the configuration in use, if any."""
         parts = self._parts
         started_wall_s = parts.clock.wall_s()
         raise_open_files_limit()
-        groups = self._groups
-        if groups is not None:
-            await groups.start()
-            self._workers = (await import_in_thread("agent.monitoring.worker.pool")).WorkerPool(parts.clock)
+        await self._routing.start()
+        for loop in parts.groups.values():
+            if isinstance(loop.context.service, SupportsHealthChecks):
+                self._scheduler.subscribe_action(partial(notify_service, loop.context.service.on_check_result, loop.poll_service_now))
         self._scheduler.subscribe(partial(note_change, parts.audit))
         await self._apply_configuration(await in_thread(catalogue_of, parts.configuration, parts.node, pool=self._workers))
         if fallback is not None:
             self._report_fallback(fallback)
         self._scheduler.start()
-        if groups is not None:
-            groups.record_writes(self._history)
+        for name, watch in parts.watches.items():
+            watch.on_writes = partial(self._history.record_writes, name)
+        for name, sentinel in parts.sentinel_groups.items():
+            sentinel.on_writes = partial(self._history.record_writes, name)
         verifier = None if parts.peer_keys is None else PeerVerifier(parts.node, parts.peer_keys, parts.clock)
-        peers = PeerHandlers(verifier, parts.failsafe_voters, {} if groups is None else groups.connection_receivers)
+        peers = PeerHandlers(verifier, parts.failsafe_voters, self._routing.connection_receivers)
         postgres_groups = [name for name in parts.groups if parts.configuration.groups[name].engine == "postgres"]
         postgres_group = postgres_groups[0] if len(postgres_groups) == 1 else None
-        operations = NoGroups() if groups is None else groups.operations
-        sources = Sources(self._status, operations, self._remediations, self._silences, self._heartbeats, postgres_group)
-        application = make_app(sources, parts.metrics, self._access, peers)
+        sources = Sources(self._status, self._operations, self._remediations, self._silences, self._heartbeats, postgres_group)
+        application = make_app(sources, parts.metrics, Access(parts.tokens, private=parts.configuration.api.private), peers)
         host, port = host_and_port(parts.configuration.nodes[parts.node].listen_address)
         self._serving = await serve(application, host, port, parts.configuration.api.tls)
         log.info("api.listening", sentence=f"the web UI is at {parts.configuration.page_of(parts.node)}")
@@ -166,7 +159,14 @@ class Subsystems:
         return [silence.check for silence in self._silences.active()]
 
     def _is_check_idle(self, check: str) -> bool:
-        return self._groups is not None and self._groups.is_check_idle(check)
+        """Return whether the check is in the `health` only of services that run on the leader alone, and are not active here."""
+        parts = self._parts
+        idle = []
+        for name, loop in parts.groups.items():
+            group = parts.configuration.groups[name]
+            if group.engine == "service" and parts.node in group.members and check in (service := service_of(group, parts.node)).health:
+                idle.append(service.runs == "leader" and loop.context.runtime_state.service.state is not ServiceState.PRIMARY)
+        return bool(idle) and all(idle)
 
     def _report_fallback(self, fallback: Fallback) -> None:
         """Report a start with the copy of the configuration as a failed reload."""
@@ -178,29 +178,24 @@ class Subsystems:
     async def _apply_configuration(self, catalogue: tuple[ScheduledCheck, ...]) -> None:
         parts = self._parts
         self._silences.reconfigure(parts.configuration)
-        self._history.reconfigure(parts.configuration, [scheduled.name for scheduled in catalogue], {*parts.groups, *parts.sentinel_groups})
+        self._history.reconfigure(parts.configuration, [scheduled.name for scheduled in catalogue], parts.group_names)
         await self._heartbeats.reconfigure(catalogue)
         await self._scheduler.reload(catalogue)
-        parts.metrics.set_subjects(
-            [CheckKey(c.name, c.check.kind, c.check.level.value) for c in catalogue], {*parts.groups, *parts.sentinel_groups}
-        )
-        await self._gates.reconfigure(parts.configuration)
+        parts.metrics.set_subjects([CheckKey(c.name, c.check.kind, c.check.level.value) for c in catalogue], parts.group_names)
+        await self._gates.reconfigure(parts.configuration)  # first, so that no gate needs a result that is no longer exchanged
+        await self._results.reconfigure(parts.configuration)
         await self._traffic.reconfigure(parts.configuration)
         await asyncio.gather(self._remediations.reconfigure(parts.configuration), self._notifications.reconfigure(parts.configuration))
         await self.jobs.reconfigure(parts.configuration)
         await self._preconditions.reconfigure(parts.configuration)
         parts.metrics.reloaded(parts.clock.wall_s(), is_applied=True)
 
-    def file_reader(self, path: Path, environment: Mapping[str, str]) -> FileReader:
-        """Return a reader for `reload`. The caller must close it."""
-        return FileReader(path, environment, self._parts.node, self._workers)
-
-    async def reload(self, reader: FileReader) -> bool:
+    async def reload(self) -> bool:
         """Apply the changed file, and return whether the agent must restart to do so. A file that is refused changes nothing."""
         parts = self._parts
         started_wall_s = parts.clock.wall_s()
         try:
-            notes = await self._apply_file(reader)
+            notes = await self._apply_file()
         except RestartNeeded as change:
             return await self._prepare_restart(change, started_wall_s)
         except ConfigurationError as error:
@@ -211,9 +206,7 @@ class Subsystems:
 
     async def _prepare_restart(self, change: RestartNeeded, started_wall_s: float) -> bool:
         try:
-            await require_same_state(self._parts, change)
-            if self._groups is not None:
-                await self._groups.prepare_restart(change)
+            self._leaving = dict.fromkeys(await prepare_restart(self._parts, change), change.configuration)
         except ConfigurationError as error:
             await self._refuse_reload(error, started_wall_s)
             return False
@@ -226,30 +219,35 @@ class Subsystems:
         self._reload_errors[:] = report_refusal(error)
         await write_result(parts.directory, ReloadResult(started_wall_s, tuple(self._reload_errors)))
 
-    async def _apply_file(self, reader: FileReader) -> tuple[str, ...]:
+    async def _apply_file(self) -> tuple[str, ...]:
         parts = self._parts
-        reloaded = await reader.read(parts.configuration)
-        notes = () if self._groups is None else await self._groups.apply_settings(reloaded.configuration)
+        reloaded = await self._reader.read(parts.configuration)
+        notes = await self._reader.apply_settings(parts.groups, parts.configuration, reloaded.configuration)
         parts.configuration = reloaded.configuration
         parts.configuration_digest = digest_of(reloaded.text)
         self._reload_errors[:] = ()
-        if self._groups is not None:
-            await self._groups.reconfigure(reloaded.groups)
+        for name, loop in parts.groups.items():
+            loop.reconfigure(reloaded.groups[name])
+            await loop.context.persistent_state.note_shared_settings(loop.context.runtime_state.group.shared_settings)
         await self._apply_configuration(reloaded.catalogue)
         await save_copy(reloaded.text, self._environment)
-        log.info("configuration.reloaded", path=str(reader.path), notes=notes)
+        log.info("configuration.reloaded", path=str(self._reader.path), notes=notes)
         return notes
 
     async def stop(self) -> None:
         """Stop all subsystems, the HTTP server first. This also works after a start that failed halfway."""
+        parts = self._parts
+        self._reader.close()
         if self._serving is not None:
             await self._serving.close()
         await asyncio.gather(self._remediations.stop(), self._notifications.stop(), self.jobs.stop())
-        await asyncio.gather(self._traffic.stop(), self._gates.stop(), self._silences.stop(), self._preconditions.stop())
+        await asyncio.gather(
+            self._traffic.stop(), self._gates.stop(), self._results.stop(), self._silences.stop(), self._preconditions.stop()
+        )
         await asyncio.gather(self._scheduler.close(), self._history.close())
-        if self._groups is not None:
-            await self._groups.stop()
+        await self._routing.stop()
         if self._workers is not None:
             await self._workers.close()
-        if self._groups is not None:
-            await self._groups.leave_removed_groups()
+        failures = await asyncio.gather(*(leave(parts, name, reloaded) for name, reloaded in self._leaving.items()))
+        if unfinished := tuple(failure for of_group in failures for failure in of_group):
+            await write_result(parts.directory, ReloadResult(parts.clock.wall_s(), unfinished=unfinished))

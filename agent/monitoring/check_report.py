@@ -13,11 +13,13 @@ import structlog
 
 from agent.decision.event_kind import EventKind
 from agent.monitoring.availability.report import Day
+from agent.monitoring.cloudspaces import cloudspace_status
 from agent.monitoring.facts import MAX_TEXT, flatten
 from agent.monitoring.scheduler import CheckState, RunStatus
 from agent.reporting.events import EventLog
 from agent.reporting.metrics import CheckKey, Metrics
 from agent.reporting.status import CheckStatus
+from agent.toolkit.instant import NANOSECONDS, Instant
 from checks.base import Status
 from checks.measuring import Description
 
@@ -40,6 +42,29 @@ class CheckReport:
     measurements: tuple[Description, ...] = ()
     """Describes `check.measurements`."""
     day: Day | None = None
+
+
+def check_status(state: CheckState, now: Instant, wall_s: float) -> CheckStatus:
+    """Return a check's entry in the status document."""
+    last = state.last
+    since = state.since
+    return CheckStatus(
+        name=state.name,
+        kind=state.scheduled.check.kind,
+        level=state.scheduled.check.level.value,
+        status=state.status.value,
+        sentence=state.sentence,
+        since_wall_s=None if since is None else wall_s - (now.boot_ns - since.boot_ns) / NANOSECONDS,
+        latency_s=None if last is None else last.latency_s,
+        last_run_wall_s=state.ran_wall_s,
+        every_s=state.scheduled.every_s,
+        part=state.scheduled.check.part,
+        cloudspace=cloudspace_status(None if last is None else last.facts, state.facts),
+        severity=state.scheduled.severity.value,
+        causes=state.causes,
+        measurements=state.measured.samples,
+        labels=dict(state.scheduled.labels),
+    )
 
 
 def check_report(check: CheckStatus, state: CheckState, day: Day | None = None) -> CheckReport:

@@ -29,14 +29,19 @@ TIMEOUT_S = 2.0
 class OverviewExchange:
     """Publishes this node's overview and reads those of the others. Call `serve_requests` whenever health reports have arrived."""
 
-    build_local_overview: Callable[[], Awaitable[NodeOverview]]
-    """Builds this node's overview. It is set before the first health report is read."""
-
-    def __init__(self, node: str, clock: Clock, coordinator: Coordinator, reports: HealthReportExchange) -> None:
+    def __init__(
+        self,
+        node: str,
+        clock: Clock,
+        coordinator: Coordinator,
+        reports: HealthReportExchange,
+        local_overview: Callable[[], Awaitable[NodeOverview]],
+    ) -> None:
         self._node = node
         self._clock = clock
         self._coordinator = coordinator
         self._reports = reports
+        self._local_overview = local_overview
         self._requested_at: Instant | None = None
         self._changed = asyncio.Event()
         self._publish_task: asyncio.Task[None] | None = None
@@ -59,7 +64,7 @@ class OverviewExchange:
             self._reports.publish_soon()
         names = tuple(others)
         current = {node for node, report in self._reports.current_reports().items() if report.publishes_overview}
-        local_overview = await self.build_local_overview()
+        local_overview = await self._local_overview()
         try:
             entries = (await self._coordinator.read(KEY_PREFIX, TIMEOUT_S)).entries if names else {}
         except CoordinationError as error:
@@ -91,7 +96,7 @@ class OverviewExchange:
         try:
             while self._is_requested():
                 self._changed.clear()
-                value = await in_thread(pack_overview, await self.build_local_overview())
+                value = await in_thread(pack_overview, await self._local_overview())
                 try:
                     await self._coordinator.transact((Operation(Verb.SET, KEY_PREFIX + self._node, value=value),), TIMEOUT_S)
                     warning.clear()

@@ -8,26 +8,27 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from agent.configuration.model import Configuration
+from agent.configuration.tokens import TokenFile
 from agent.coordination.coordinator import Coordinator
 from agent.coordination.peers.keys import AcceptedKeys
+from agent.group.disk.state_directory import StateDirectory
+from agent.group.failsafe_voter import FailsafeVoter
+from agent.group.fences.watchdog_client import WatchdogClient
+from agent.group.loop import GroupLoop
 from agent.reporting.events import EventLog
+from agent.reporting.group_watch import GroupWatch
 from agent.reporting.job_status import JobsStatus
 from agent.reporting.metrics import Metrics
 from agent.toolkit.clock import Clock
 
 if TYPE_CHECKING:
-    from agent.configuration.tokens import TokenFile
     from agent.coordination.peers.client import PeerClient
     from agent.engines.sentinel.loop import SentinelLoop
-    from agent.group.failsafe_voter import FailsafeVoter
-    from agent.group.fences.watchdog_client import WatchdogClient
-    from agent.group.loop import GroupLoop
-    from agent.reporting.group_watch import GroupWatch
 
 
 @dataclass(slots=True)
 class Parts:
-    """What the agent's components share. groups.py adds the watchdog and the groups, if the node is in any."""
+    """What the agent's components share. daemon/groups.py adds the groups."""
 
     configuration: Configuration
     node: str
@@ -35,6 +36,8 @@ class Parts:
     clock: Clock
     directory: Path
     """This node's state directory."""
+    state_dir: StateDirectory
+    """The groups' files in it."""
     lock_fd: int
     """Holds the lock on `directory`."""
     coordinator: Coordinator
@@ -56,6 +59,10 @@ class Parts:
     watches: dict[str, GroupWatch] = field(default_factory=dict)
     jobs_status: Callable[[], JobsStatus] = JobsStatus
     """Replaced once jobs are loaded, which is after the groups have started."""
+
+    @property
+    def group_names(self) -> set[str]:
+        return {*self.groups, *self.sentinel_groups}
 
     def drill_note(self, group: str) -> str:
         return self.jobs_status().drill_note(group)

@@ -10,16 +10,7 @@ from agent.coordination.peers.keys import AcceptedKeys
 from agent.toolkit.clock import Clock
 
 if TYPE_CHECKING:
-    from agent.configuration.tokens import TokenFile
     from agent.coordination.peers.client import PeerClient
-
-
-def tokens_of(configuration: Configuration) -> TokenFile | None:
-    """Load the API tokens file, if one is configured."""
-    from agent.configuration.tokens import TokenFile  # noqa: PLC0415 - imported only when needed
-
-    file = configuration.api.tokens_file
-    return None if file is None else TokenFile(file)
 
 
 def peers_of(configuration: Configuration, node: str, keys: AcceptedKeys, clock: Clock) -> PeerClient:

@@ -3,17 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 from agent.configuration.model import Configuration
-from agent.coordination.coordinator import Coordinator
-from agent.monitoring.gates import GateKeeper
-from agent.reporting.events import EventLog
-from agent.reporting.metrics import Metrics
+from agent.monitoring.result_exchange import ResultExchange
+from agent.node.parts import Parts
 from agent.reporting.status import StatusDocument
 from agent.toolkit.background_import import import_in_thread
-from agent.toolkit.clock import Clock
 
 if TYPE_CHECKING:
     from agent.notifications.notifier import Notifier
@@ -22,14 +18,8 @@ if TYPE_CHECKING:
 class Notifications:
     """The notifications of one node."""
 
-    status: Callable[[], StatusDocument]
-    """Returns the document that `quorate status` shows. It must be set before the first call of `reconfigure`."""
-
-    def __init__(
-        self, node: str, clock: Clock, coordinator: Coordinator, gates: GateKeeper, audit: EventLog, metrics: Metrics, state_dir: Path
-    ) -> None:
-        self._dependencies = (node, clock, coordinator, gates, audit, metrics)
-        self._state_dir = state_dir
+    def __init__(self, parts: Parts, results: ResultExchange, status: Callable[[], StatusDocument]) -> None:
+        self._dependencies = (parts.node, parts.clock, parts.coordinator, results, parts.audit, parts.metrics, status, parts.directory)
         self._notifier: Notifier | None = None
 
     async def reconfigure(self, configuration: Configuration) -> None:
@@ -38,7 +28,7 @@ class Notifications:
             await import_in_thread("agent.notifications.notifier")
             from agent.notifications.notifier import Notifier  # noqa: PLC0415 - see above
 
-            self._notifier = Notifier(*self._dependencies, self.status, self._state_dir)
+            self._notifier = Notifier(*self._dependencies)
         if self._notifier is not None:
             await self._notifier.reconfigure(configuration)
 

@@ -19,7 +19,7 @@ from agent.configuration.model import Configuration
 from agent.configuration.sections.notifications import Channel
 from agent.coordination.coordinator import Coordinator, Snapshot
 from agent.coordination.watch import Then, watch
-from agent.monitoring.gates import GateKeeper
+from agent.monitoring.result_exchange import ResultExchange
 from agent.notifications.conditions import alert_conditions, channel_condition, unknown_backup_conditions
 from agent.notifications.dedup import KEY_PREFIX, RateLimit, VersionedLog, parse_logs
 from agent.notifications.dispatcher import ChannelDispatcher
@@ -59,7 +59,7 @@ class Notifier:
         node: str,
         clock: Clock,
         coordinator: Coordinator,
-        gates: GateKeeper,
+        results: ResultExchange,
         audit: EventLog,
         metrics: Metrics,
         status: Callable[[], StatusDocument],
@@ -68,7 +68,7 @@ class Notifier:
         self._node = node
         self._clock = clock
         self._coordinator = coordinator
-        self._gates = gates
+        self._results = results
         self._audit = audit
         self._metrics = metrics
         self._status = status
@@ -167,7 +167,7 @@ class Notifier:
         known = alert_conditions(status, self._check_nodes, self._check_labels)
         conditions = (*known, *unknown_backup_conditions(status, self._groups_with_backups))
         problems = self.problems
-        reachable_nodes = self._gates.reachable_nodes()
+        reachable_nodes = self._results.reachable_nodes()
         channel_conditions = {name: channel_condition(self._node, name, problems.get(name, "")) for name in self._channels}
         polls = (
             dispatcher.poll(

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -12,8 +11,9 @@ from agent.coordination.remediation_runs import KEY_PREFIX, PAUSE_KEY, STEP_GUAR
 from agent.coordination.values import encode
 from agent.decision.event_kind import EventKind
 from agent.decision.transaction import Operation, Verb
-from agent.monitoring.gates import GateKeeper
+from agent.monitoring.result_exchange import ResultExchange
 from agent.monitoring.silences import Silences
+from agent.operations.groups import GroupOperations
 from agent.policies.alert_matching import MatchedAlerts
 from agent.policies.alert_message import AlertMessage
 from agent.remediation.intake import AlertIntake
@@ -27,33 +27,26 @@ from agent.toolkit.errors import CoordinationRefused
 TIMEOUT_S = 5.0
 
 if TYPE_CHECKING:
-    from agent.engines.sentinel.loop import SentinelLoop
-    from agent.group.loop import GroupLoop
     from agent.remediation.remediator import Remediator
 
 
 class Remediations:
-    """Remediations on one node. `loops` and `sentinel_groups` are its groups, which may be added later."""
+    """Remediations on one node."""
 
     def __init__(
         self,
         node: str,
         clock: Clock,
         coordinator: Coordinator,
-        gates: GateKeeper,
+        results: ResultExchange,
         audit: EventLog,
-        loops: Mapping[str, GroupLoop],
-        sentinel_groups: Mapping[str, SentinelLoop],
+        groups: GroupOperations,
         silences: Silences,
     ) -> None:
         self._clock = clock
         self._coordinator = coordinator
         self._audit = audit
-        self._node = node
-        self._gates = gates
-        self._loops = loops
-        self._sentinel_groups = sentinel_groups
-        self._silences = silences
+        self._remediator_args = (node, clock, coordinator, results, audit, groups, silences)
         self.intake = AlertIntake(clock, coordinator, audit)
         self._remediator: Remediator | None = None
 
@@ -61,12 +54,10 @@ class Remediations:
         """Apply a new configuration, and start the remediator if this is the first one with remediations."""
         self.intake.reconfigure(configuration)
         if self._remediator is None and configuration.remediations:
-            await import_in_thread("agent.remediation.remediator")  # it loads an HTTP client and the operations on groups
-            from agent.operations.groups import GroupOperations  # noqa: PLC0415
-            from agent.remediation.remediator import Remediator  # noqa: PLC0415
+            await import_in_thread("agent.remediation.remediator")
+            from agent.remediation.remediator import Remediator  # noqa: PLC0415 - see above
 
-            groups = GroupOperations(self._clock, self._coordinator, self._audit, self._loops, self._sentinel_groups)
-            self._remediator = Remediator(self._node, self._clock, self._coordinator, self._gates, self._audit, groups, self._silences)
+            self._remediator = Remediator(*self._remediator_args)
         if self._remediator is not None:
             self._remediator.reconfigure(configuration)
 

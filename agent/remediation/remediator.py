@@ -36,7 +36,7 @@ from agent.coordination.watch import Then, watch
 from agent.decision.event_kind import EventKind
 from agent.decision.transaction import Operation, Verb
 from agent.monitoring.alertmanagers import fetch_open_alerts
-from agent.monitoring.gates import GateKeeper
+from agent.monitoring.result_exchange import ResultExchange
 from agent.monitoring.silences import Silences
 from agent.operations.groups import GroupOperations
 from agent.policies.alert_matching import MatchedAlerts
@@ -91,7 +91,7 @@ class Remediator:
         node: str,
         clock: Clock,
         coordinator: Coordinator,
-        gates: GateKeeper,
+        results: ResultExchange,
         audit: EventLog,
         groups: GroupOperations,
         silences: Silences,
@@ -99,7 +99,7 @@ class Remediator:
         self._node = node
         self._clock = clock
         self._coordinator = coordinator
-        self._gates = gates
+        self._results = results
         self._audit = audit
         self._groups = groups
         self._silences = silences
@@ -162,7 +162,7 @@ class Remediator:
         open_runs = {run_key: stored for run_key, stored in runs.items() if stored.run.end is None and run_key[0] in self._specs}
         if not open_runs:
             return False
-        reachable = self._gates.reachable_nodes()
+        reachable = self._results.reachable_nodes()
         matched = await self._match_open_alerts() if any(not stored.run.taken_by for stored in open_runs.values()) else None
         for run_key, stored in open_runs.items():
             if run_key[0] not in self._remediations:  # the configuration was reloaded meanwhile
@@ -207,7 +207,7 @@ class Remediator:
             return spec.mode is not Mode.DRY_RUN and self._reviewed.get(run_key) != run.identity
         if run.end is not Verdict.HELPED or not spec.confirm or not self._is_recent(run.identity):
             return False
-        return not self._decision_input(run_key, runs[run_key], runs, self._gates.reachable_nodes(), None).unconfirmed
+        return not self._decision_input(run_key, runs[run_key], runs, self._results.reachable_nodes(), None).unconfirmed
 
     async def _reopen_runs(self, runs: Mapping[RunKey, IndexedRun]) -> None:
         """Start another run for an alert that is still firing, because Alertmanager would resend it only after its repeat_interval.
@@ -219,7 +219,7 @@ class Remediator:
             for run_key, stored in runs.items()
             if run_key[0] in self._specs
             and self._may_reopen(run_key, runs)
-            and self._assignment(run_key, stored.run, self._gates.reachable_nodes()).node == self._node
+            and self._assignment(run_key, stored.run, self._results.reachable_nodes()).node == self._node
         }
         if not due or (matched := await self._match_open_alerts()) is None:
             return
@@ -327,7 +327,7 @@ class Remediator:
     ) -> RemediationInput:
         name, node = run_key
         run = stored.run
-        results = self._gates.reported_checks()
+        results = self._results.reported_checks()
         unhealthy = _nodes_with_status(results, Status.UNHEALTHY)
         complete = {check: {name: report.for_gates for name, report in by_node.items()} for check, by_node in results.items()}
         passing = _nodes_with_status(complete, Status.HEALTHY, Status.DEGRADED)

@@ -22,7 +22,6 @@ from actions.vip.kernel_requests import TIMEOUT_S
 from actions.vip.tickle import tickle
 from agent.routing.connection_lists import ConnectionList, ConnectionUpdate, UpdateReply
 from agent.toolkit.clock import Clock, thread_cpu_s
-from agent.toolkit.codec import loads
 from agent.toolkit.errors import PeerError
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.threads import in_thread
@@ -180,10 +179,6 @@ class VipConnections:
             await asyncio.sleep(SEND_PAUSE_S)
 
     # ------------------------------------------------------------------ the next holder
-
-    def receive_encoded(self, sender: str, body: bytes) -> UpdateReply | None:
-        """Like `receive`, for the body of a request. Raises CodecError."""
-        return self.receive(sender, loads(ConnectionUpdate, body))
 
     def receive(self, sender: str, update: ConnectionUpdate) -> UpdateReply | None:
         """Apply an update from an authenticated node. Return None if that node cannot hold this group's VIPs."""

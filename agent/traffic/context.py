@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from agent.coordination.coordinator import Coordinator
-from agent.monitoring.gates import GateKeeper
+from agent.monitoring.result_exchange import ResultExchange
 from agent.reporting.events import EventLog
 from agent.toolkit.clock import Clock
 
@@ -18,6 +18,6 @@ class TrafficContext:
     node: str
     clock: Clock
     coordinator: Coordinator
-    gates: GateKeeper
+    results: ResultExchange
     audit: EventLog
     directory: Path

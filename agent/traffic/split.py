@@ -18,6 +18,7 @@ from agent.configuration.references.traffic_references import cloudspace_check, 
 from agent.coordination.coordinator import Snapshot
 from agent.coordination.traffic import ProxyReport, SplitKeys, SplitStore, parse_split_keys
 from agent.decision.event_kind import EventKind
+from agent.monitoring.gates import fails_clients, side_health
 from agent.policies import traffic
 from agent.policies.balance import SideState
 from agent.policies.traffic import ALL_PERCENT, SplitSpec, SplitState, TrafficRecord, Weights, weights_text
@@ -123,7 +124,7 @@ class TrafficSplit:
 
     def _side_status(self, side: str) -> SideStatus:
         state = self._state
-        health, sentence = self._context.gates.health(self._needs[side])
+        health, sentence = side_health(self._context.results, self._needs[side])
         return SideStatus(
             side,
             state.weights.get(side),
@@ -131,13 +132,13 @@ class TrafficSplit:
             sentence,
             is_recovering=side in state.recovering,
             last_rollout=None if state.record is None else state.record.rollouts.get(side),
-            is_unreachable=health.is_healthy is None and self._context.gates.fails_clients(self._needs[side]),
+            is_unreachable=health.is_healthy is None and fails_clients(self._context.results, self._needs[side]),
         )
 
     def _side_state(self, side: str) -> SideState:
-        gates = self._context.gates
-        health, _ = gates.health(self._needs[side])
-        return SideState(health.is_healthy, health.duration_s, gates.available_nodes(self._clusters[side]) if self._clusters else 1)
+        results = self._context.results
+        health, _ = side_health(results, self._needs[side])
+        return SideState(health.is_healthy, health.duration_s, results.available_nodes(self._clusters[side]) if self._clusters else 1)
 
     def record_problem(self, keys: SplitKeys) -> str:
         return traffic.record_problem(self.spec, self._state, keys.shared)
@@ -174,7 +175,7 @@ class TrafficSplit:
             report = None
         else:
             report = self.keys.reports.get(node)
-        is_reporting = is_own or (self.is_connected is True and node in self._context.gates.reachable_nodes())
+        is_reporting = is_own or (self.is_connected is True and node in self._context.results.reachable_nodes())
         problem = "" if report is None else report.problem
         if not is_reporting and self.is_connected and (report is None or report.problem or report.wanted != self._state.weights):
             problem = "its agent is unreachable, so the proxy keeps its last weights"
@@ -253,7 +254,9 @@ class TrafficSplit:
         rollouts = traffic.stored_record(self.spec, keys.shared).rollouts
         for side in self.sides().values():
             reports = (
-                (node, keys.reports[node]) for node in self.nodes if node in keys.reports and node in self._context.gates.reachable_nodes()
+                (node, keys.reports[node])
+                for node in self.nodes
+                if node in keys.reports and node in self._context.results.reachable_nodes()
             )
             reasons = [f"on {node}, {reason}" for node, report in reports if (reason := report.unavailable(side.name))]
             reasons += [f"it is unhealthy ({side.sentence})"] if side.is_healthy is False else []

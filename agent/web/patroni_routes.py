@@ -4,21 +4,18 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING
 
 from aiohttp import web
 
+from agent.reporting.usable_roles import UsableRoles
 from agent.web.api import json_response
 from agent.web.source import Sources
-
-if TYPE_CHECKING:
-    from agent.reporting.usable_roles import UsableRoles
 
 _LAG = re.compile(r"([0-9]{1,15}) *(|B|kB|MB|GB|TB)", re.ASCII)
 _BYTES_PER_UNIT = {"": 1, "B": 1, "kB": 1 << 10, "MB": 1 << 20, "GB": 1 << 30, "TB": 1 << 40}
 """As in Postgres, and unlike in quorate.yaml, the units are powers of 1024."""
 
-Condition = Callable[["UsableRoles"], bool]
+Condition = Callable[[UsableRoles], bool]
 ROUTES: Mapping[str, Condition] = {
     **dict.fromkeys(("/primary", "/master", "/leader", "/read-write"), lambda roles: roles.leader),
     "/replica": lambda roles: roles.replica,

@@ -23,6 +23,7 @@ from agent.coordination.peers.signing import (
     Verdict,
 )
 from agent.decision.promise import PromiseReply, PromiseRequest
+from agent.routing.connection_lists import ConnectionUpdate, UpdateReply
 from agent.toolkit.codec import CodecError, dumps, loads
 
 
@@ -33,8 +34,8 @@ class FailsafeResponder(Protocol):
         """Acknowledge the request, or refuse it with a reason."""
 
 
-ConnectionReceiver = Callable[[str, bytes], object | None]
-"""Applies a node's encoded update of a group's VIP connections. It returns the reply, or None if that node may not send any."""
+ConnectionReceiver = Callable[[str, ConnectionUpdate], UpdateReply | None]
+"""Applies a node's update of a group's VIP connections. It returns the reply, or None if that node may not send any."""
 _Responder = Callable[[SignedRequest], Awaitable[object | None]]
 
 
@@ -71,7 +72,7 @@ class PeerHandlers:
         receive = self._receivers.get(request.match_info["group"])
 
         async def respond(signed_request: SignedRequest) -> object | None:
-            return None if receive is None else receive(signed_request.sender, signed_request.body)
+            return None if receive is None else receive(signed_request.sender, loads(ConnectionUpdate, signed_request.body))
 
         return await _handle(request, self._update_verifier, respond)
 

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from aiohttp import web
 
+from agent.reporting.usable_roles import UsableRoles
 from agent.toolkit.text import size_text
 from agent.toolkit.units import parse_size_bytes
 from agent.web.api import cached_json, json_response
@@ -13,9 +12,6 @@ from agent.web.health import ALL, health_of
 from agent.web.single_flight import CachedResponse, SingleFlight
 from agent.web.source import StatusSource
 from checks.base import Status
-
-if TYPE_CHECKING:
-    from agent.reporting.usable_roles import UsableRoles
 
 ROLES = ("leader", "replica", "sync")
 """The roles for which a load balancer can probe a node. They are field names of `UsableRoles`."""

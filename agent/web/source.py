@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, NoReturn, Protocol
+from typing import Protocol
 
 from agent.coordination.health_report import UptimeQuery
 from agent.coordination.history import HistoryEntry
 from agent.coordination.intents import StoredIntent
 from agent.decision.operator.order import Order, OrderRequest
+from agent.decision.operator.order_plan import OrderPlan
 from agent.decision.view import IntentKind
 from agent.monitoring.availability.report import UptimeReport
 from agent.monitoring.check_report import CheckReport
@@ -17,15 +18,11 @@ from agent.monitoring.overview import Overview
 from agent.policies.alert_matching import MatchedAlerts
 from agent.policies.alert_message import AlertMessage
 from agent.reporting.events import EventLog
+from agent.reporting.explanation import Explanation
 from agent.reporting.job_status import JobList, JobPlanStatus, JobRequest, JobStatus
 from agent.reporting.status import GateStatus, GroupStatus, HaStatus, RemediationStatus, SilenceStatus, StatusDocument
 from agent.reporting.traffic_status import TrafficStatus
-from agent.toolkit.errors import CoordinationRefused
-
-if TYPE_CHECKING:
-    from agent.decision.operator.order_plan import OrderPlan
-    from agent.reporting.explanation import Explanation
-    from agent.reporting.usable_roles import UsableRoles
+from agent.reporting.usable_roles import UsableRoles
 
 
 class JobSource(Protocol):
@@ -108,13 +105,13 @@ class StatusSource(Protocol):
 class GroupSource(Protocol):
     """Operators' requests to groups; see operations/groups.py. The methods raise `CoordinationRefused` or `CoordinationError`."""
 
-    def has_group(self, group: str, /) -> bool: ...
+    def has_group(self, group: str) -> bool: ...
 
     async def history(self, group: str) -> tuple[HistoryEntry, ...]: ...
 
     def restart(self, group: str, who: str, why: str) -> None: ...
 
-    def forward_sentinel_event(self, master: str, sentence: str, /) -> tuple[str, ...]: ...
+    def forward_sentinel_event(self, master: str, sentence: str) -> tuple[str, ...]: ...
 
     async def submit(self, kind: IntentKind, group: str, node: str | None, who: str, why: str) -> str: ...
 
@@ -127,21 +124,6 @@ class GroupSource(Protocol):
     async def order(self, group: str, identity: str) -> Order | None: ...
 
     async def withdraw_order(self, group: str, identity: str, who: str) -> Order | None: ...
-
-
-class NoGroups:
-    """The GroupSource of a node that is in no group."""
-
-    def has_group(self, _group: str) -> bool:
-        return False
-
-    def forward_sentinel_event(self, _master: str, _sentence: str) -> tuple[str, ...]:
-        return ()
-
-    def _refuse(self, *_args: object, **_options: object) -> NoReturn:
-        raise CoordinationRefused("this node is in no group")
-
-    history = restart = submit = intent = plan = submit_order = order = withdraw_order = _refuse
 
 
 class RemediationSource(Protocol):

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from agent.daemon.group_status_service import complete_status
+from agent.daemon.status_service import complete_status
 from agent.decision.decide import Decision
 from agent.decision.situation import Situation
 from agent.decision.view import ServiceState

@@ -16,7 +16,7 @@ from agent.cli.commands.gate_command import gate_lines
 from agent.cli.commands.status_commands import explain_lines
 from agent.cli.views.status_view import history, render
 from agent.coordination.history import HistoryEntry, HistoryReason
-from agent.daemon.group_status_service import complete_status
+from agent.daemon.status_service import complete_status
 from agent.decision.command import TakeLease
 from agent.decision.command_builders import take_free_lease
 from agent.decision.decide import Decision

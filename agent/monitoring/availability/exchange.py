@@ -29,13 +29,13 @@ TIMEOUT_S = 1.0
 class UptimeExchange:
     """One node's side of the exchange. Call `on_reports` whenever health reports have arrived."""
 
-    local_part: Callable[[UptimeQuery], Awaitable[NodePart]]
-    """Calculates this node's part. It is set before the first health report is read."""
-
-    def __init__(self, node: str, coordinator: Coordinator, reports: HealthReportExchange) -> None:
+    def __init__(
+        self, node: str, coordinator: Coordinator, reports: HealthReportExchange, local_part: Callable[[UptimeQuery], Awaitable[NodePart]]
+    ) -> None:
         self._node = node
         self._coordinator = coordinator
         self._reports = reports
+        self._local_part = local_part
         self._one_query = asyncio.Lock()
         self._reports_arrived = asyncio.Event()
         self._answer_task: asyncio.Task[None] | None = None
@@ -107,7 +107,7 @@ class UptimeExchange:
         while (asked := self._next_query()) is not None:
             node, query = asked
             try:
-                value = await in_thread(pack, await self.local_part(query), shortened)
+                value = await in_thread(pack, await self._local_part(query), shortened)
                 with contextlib.suppress(CoordinationError):  # the asking node reports that the part is missing
                     await self._coordinator.transact((Operation(Verb.SET, f"{KEY_PREFIX}{node}/{self._node}", value=value),), TIMEOUT_S)
             finally:

@@ -10,7 +10,6 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from agent.configuration.check_labels import labels_of
 from agent.configuration.model import Configuration
@@ -23,6 +22,7 @@ from agent.monitoring.availability.spans import Span, State
 from agent.monitoring.availability.store import Changes, Latencies, Store
 from agent.monitoring.availability.timeline import Timeline
 from agent.monitoring.scheduler import CheckState
+from agent.reporting.write_availability import WriteAvailability
 from agent.toolkit.clock import Clock
 from agent.toolkit.files import StorageError
 from agent.toolkit.instant import Instant
@@ -34,9 +34,6 @@ from agent.toolkit.threads import JobTimeout, Worker, in_thread
 from agent.toolkit.waiting import cancel_and_wait
 from checks.base import Status
 from checks.findings import Cause
-
-if TYPE_CHECKING:
-    from agent.reporting.write_availability import WriteAvailability
 
 TICK_S = 1.0
 SAVE_EVERY_TICKS = 60

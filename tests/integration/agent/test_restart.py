@@ -22,7 +22,7 @@ AGENT = Path(__file__).parents[1] / "agents" / "import_logging_agent.py"
 DEFERRED_MODULES = (
     *("agent.operations.groups", "agent.daemon.reloading", "agent.daemon.status_service", "agent.daemon.subsystems"),
     *("agent.jobs", "agent.monitoring", "agent.notifications", "agent.remediation", "agent.traffic", "agent.web.server", "aiohttp.web"),
-    *("prometheus_client", "agent.reporting.status", "agent.daemon.group_status_service", "agent.preconditions"),
+    *("prometheus_client", "agent.reporting.status", "agent.daemon.client_routing", "agent.preconditions"),
 )
 """Modules that are not needed to renew the lease."""
 

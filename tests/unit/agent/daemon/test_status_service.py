@@ -5,17 +5,19 @@ import signal
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import pytest
 import structlog
 
 from agent.configuration.loader import parse
+from agent.configuration.model import Configuration
 from agent.coordination.history import HistoryEntry, HistoryReason, append
 from agent.coordination.intents import StoredIntent
 from agent.coordination.local.coordinator import LocalCoordinator
 from agent.coordination.values import decode
-from agent.daemon.group_status_service import COORDINATOR_TIMEOUT_S, GroupStatusService
-from agent.daemon.status_service import StatusService
+from agent.daemon.status_service import COORDINATOR_TIMEOUT_S, StatusService
+from agent.daemon.subsystems import Subsystems
 from agent.decision.event_kind import EventKind
 from agent.decision.lease import intent_key, member_key
 from agent.decision.rules import TABLE
@@ -23,11 +25,11 @@ from agent.decision.transaction import Operation, Verb
 from agent.decision.view import IntentKind
 from agent.group.disk.state_directory import StateDirectory
 from agent.group.fences.watchdog_client import WatchdogClient
-from agent.monitoring.availability.history import AvailabilityHistory
-from agent.monitoring.gates import GateKeeper
-from agent.monitoring.scheduler import ScheduledCheck, Scheduler
+from agent.monitoring.scheduler import ScheduledCheck
+from agent.node.parts import Parts
 from agent.operations.groups import GroupOperations
 from agent.reporting.events import EventLog
+from agent.reporting.metrics import Metrics
 from agent.reporting.status import WatchdogStatus
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
@@ -43,28 +45,30 @@ from tests.unit.agent.monitoring.test_scheduler import run_now
 from tests.unit.agent.node_harness import NODE, SPEC, WRITER, first_record, stored_heartbeat
 
 
-def empty_history() -> AvailabilityHistory:
-    return AvailabilityHistory(NODE, Path("/nonexistent"), SystemClock(), tuple)
+def subsystems_of(node: str, clock: Any, coordinator: Any, state_dir: StateDirectory, **others: Any) -> Subsystems:
+    """Build an agent's subsystems without starting them."""
+    audit = EventLog(clock, structlog.get_logger())
+    groups = {SPEC.name: {"engine": "postgres", "members": {node: {}}}}
+    configuration = Configuration.model_validate({"coordination": {"consul": {}}, "nodes": {node: {}}, "groups": groups})
+    parts = Parts(configuration, node, "life", clock, state_dir.path, state_dir, -1, coordinator, {}, audit, Metrics(), **others)
+    return Subsystems(parts, Path("quorate.yaml"), {})
 
 
 class StatusHarness:
     """The status service of a node with one group."""
 
-    def __init__(self, group: LoopHarness) -> None:
+    def __init__(self, group: LoopHarness, directory: Path) -> None:
         self.group = group
         self.clock = group.node.clock
-        self.scheduler = Scheduler(self.clock)
-        self.audit = EventLog(self.clock, structlog.get_logger())
-        self.service = StatusService(
-            NODE,
-            self.clock,
-            group.node.coordinator,
-            GroupStatusService(NODE, self.clock, {SPEC.name: group.loop}),
-            self.scheduler,
-            self.audit,
-            empty_history(),
-        )
-        self.groups = GroupOperations(self.clock, group.node.coordinator, self.audit, {SPEC.name: group.loop}, {})
+        self.state_dir = StateDirectory.open(directory, WRITER)
+        subsystems = self.build(groups={SPEC.name: group.loop})
+        self.scheduler = subsystems._scheduler
+        self.audit = subsystems._parts.audit
+        self.service = subsystems._status
+        self.groups = subsystems._operations
+
+    def build(self, **parts: Any) -> Subsystems:
+        return subsystems_of(NODE, self.clock, self.group.node.coordinator, self.state_dir, **parts)
 
     async def follow_pg2(self) -> None:
         await self.group.write_lease(first_record(holder="pg2"))
@@ -75,11 +79,12 @@ class StatusHarness:
 
 
 @pytest.fixture
-async def status_harness() -> AsyncIterator[StatusHarness]:
+async def status_harness(tmp_path: Path) -> AsyncIterator[StatusHarness]:
     async with loop_harness() as group:
-        instance = StatusHarness(group)
+        instance = StatusHarness(group, tmp_path / "state")
         yield instance
         await instance.scheduler.close()
+        instance.state_dir.close()
 
 
 def test_status_service_implements_the_status_source_protocol(status_harness: StatusHarness) -> None:
@@ -156,15 +161,7 @@ async def test_a_check_is_shown_before_and_after_its_first_run(status_harness: S
 
 
 async def test_node_without_groups_is_ready(status_harness: StatusHarness) -> None:
-    service = StatusService(
-        NODE,
-        status_harness.clock,
-        status_harness.group.node.coordinator,
-        None,
-        status_harness.scheduler,
-        status_harness.audit,
-        empty_history(),
-    )
+    service = status_harness.build()._status
     assert service.readiness() == (True, "running")
     assert service.status().groups == ()
     assert service.status().coordination.up, "it does not need the coordinator"
@@ -173,36 +170,26 @@ async def test_node_without_groups_is_ready(status_harness: StatusHarness) -> No
 async def test_node_with_only_gates_reports_an_unreachable_coordinator(status_harness: StatusHarness) -> None:
     coordinator = status_harness.group.node.coordinator
     coordinator.outage_error = CoordinationError("nobody is there")
-    keeper = GateKeeper(NODE, status_harness.clock, coordinator, status_harness.scheduler, status_harness.audit)
-    service = StatusService(
-        NODE, status_harness.clock, coordinator, None, status_harness.scheduler, status_harness.audit, empty_history(), gates=keeper
-    )
-    await keeper.reconfigure(parse(GATED, "f", {}))
+    subsystems = status_harness.build()
+    service = subsystems._status
+    await subsystems._gates.reconfigure(parse(GATED, "f", {}))
+    await subsystems._results.reconfigure(parse(GATED, "f", {}))
     try:
         await eventually_async(lambda: not service.status().coordination.up)
         assert [gate.state for gate in service.status().gates] == ["unknown"]
         assert service.readiness() == (True, "running"), "it keeps working, and reports the gates as unknown"
     finally:
-        await keeper.stop()
+        await subsystems.stop()
 
 
 # ---------------------------------------------------------------------------------------------------- readiness
 
 
-async def test_state_directory_problems_appear_in_the_document(status_harness: StatusHarness, tmp_path: Path) -> None:
-    state_dir = StateDirectory.open(tmp_path / "state", WRITER)
+async def test_state_directory_problems_appear_in_the_document(status_harness: StatusHarness) -> None:
+    state_dir = status_harness.state_dir
     (state_dir.path / "groups" / "cache.json").write_text("{")
     state_dir.load("cache")
-    service = StatusService(
-        NODE,
-        status_harness.clock,
-        status_harness.group.node.coordinator,
-        GroupStatusService(NODE, status_harness.clock, {}, state_dir=state_dir),
-        status_harness.scheduler,
-        status_harness.audit,
-        empty_history(),
-    )
-    state_dir.close()
+    service = status_harness.service
     assert ["cache" in problem for problem in service.status().state_problems] == [True]
 
 
@@ -310,15 +297,7 @@ async def test_unreachable_coordinator_raises_its_error(
 async def test_watchdog_greeting_appears_in_the_document(status_harness: StatusHarness, tmp_path: Path) -> None:
     assert status_harness.service.status().watchdog is None
     client = WatchdogClient(tmp_path, SystemClock(), UseDevice(str(tmp_path / "none"), 4))
-    service = StatusService(
-        NODE,
-        status_harness.clock,
-        status_harness.group.node.coordinator,
-        GroupStatusService(NODE, status_harness.clock, {}, client),
-        status_harness.scheduler,
-        status_harness.audit,
-        empty_history(),
-    )
+    service = status_harness.build(watchdog=client)._status
     assert service.status().watchdog == WatchdogStatus(alive=False)
     await client.connect(spawn=True)
     status = service.status().watchdog
@@ -343,10 +322,8 @@ async def test_sentinel_group_is_served_by_the_same_status_service(tmp_path: Pat
     state_dir = StateDirectory.open(tmp_path, WRITER)
     sentinels = SentinelHarness(state_dir)
     sentinels.report_masters(R1_ADDRESS, R1_ADDRESS, R1_ADDRESS)
-    scheduler = Scheduler(sentinels.clock)
     coordinator = await LocalCoordinator.open(tmp_path / "coordination.sqlite", sentinels.clock)
-    statuses = GroupStatusService("r1", sentinels.clock, {}, sentinel_groups={"cache": sentinels.loop})
-    service = StatusService("r1", sentinels.clock, coordinator, statuses, scheduler, sentinels.audit, empty_history())
+    service = subsystems_of("r1", sentinels.clock, coordinator, state_dir, sentinel_groups={"cache": sentinels.loop})._status
     groups = GroupOperations(sentinels.clock, coordinator, sentinels.audit, {}, {"cache": sentinels.loop})
     served = service.usable_roles("cache")
     explained = service.explain("cache")
@@ -360,6 +337,5 @@ async def test_sentinel_group_is_served_by_the_same_status_service(tmp_path: Pat
         await groups.submit(IntentKind.PAUSE, "cache", None, "ann", "x")
     assert [group.name for group in service.status().groups] == ["cache"]
     assert service.readiness() == (True, "running")
-    await scheduler.close()
     await coordinator.close()
     state_dir.close()

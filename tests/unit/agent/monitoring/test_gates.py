@@ -9,9 +9,12 @@ import pytest
 import structlog
 
 from agent.configuration.loader import parse
+from agent.configuration.model import Configuration
 from agent.coordination.local.coordinator import LocalCoordinator
 from agent.decision.event_kind import EventKind
+from agent.monitoring.availability.history import AvailabilityHistory
 from agent.monitoring.gates import GateKeeper
+from agent.monitoring.result_exchange import ResultExchange
 from agent.monitoring.scheduler import Scheduler
 from agent.reporting.events import EventLog
 from agent.reporting.status import CloudspacePlace, GateStatus, HaStatus
@@ -45,6 +48,10 @@ def west_result(*pools: Pool) -> Result:
 WEST_RESULT = west_result(FIRST_POOL, OTHER_POOL)
 
 
+def empty_history() -> AvailabilityHistory:
+    return AvailabilityHistory("n1", Path("/nonexistent"), ShiftedClock(), tuple)
+
+
 @dataclass
 class GateNode:
     """A node that runs checks and evaluates the gates."""
@@ -53,8 +60,17 @@ class GateNode:
     coordinator: FaultyCoordinator
     scheduler: Scheduler
     audit: EventLog
+    exchange: ResultExchange
     keeper: GateKeeper
     checks: dict[str, ScriptedCheck] = field(default_factory=dict)
+
+    async def reconfigure(self, configuration: Configuration) -> None:
+        await self.keeper.reconfigure(configuration)
+        await self.exchange.reconfigure(configuration)
+
+    async def stop(self) -> None:
+        await self.keeper.stop()
+        await self.exchange.stop()
 
     def gate(self) -> GateStatus:
         (gate,) = self.keeper.gates()
@@ -74,17 +90,18 @@ async def gate_node(
     coordinator = FaultyCoordinator(await LocalCoordinator.open(directory / "store.sqlite", clock))
     scheduler = Scheduler(clock)
     audit = EventLog(clock, structlog.get_logger())
-    harness = GateNode(clock, coordinator, scheduler, audit, GateKeeper(node, clock, coordinator, scheduler, audit))
+    exchange = ResultExchange(node, clock, coordinator, scheduler, empty_history())
+    harness = GateNode(clock, coordinator, scheduler, audit, exchange, GateKeeper(node, clock, exchange, audit))
     for name, result in results.items():
         harness.checks[name] = ScriptedCheck()
         harness.checks[name].result = result
     await scheduler.reload([scheduled(name, check) for name, check in harness.checks.items()])
     scheduler.start()
-    await harness.keeper.reconfigure(parse(text, "f", {}))
+    await harness.reconfigure(parse(text, "f", {}))
     try:
         yield harness
     finally:
-        await harness.keeper.stop()
+        await harness.stop()
         await scheduler.close()
         await coordinator.close()
 
@@ -108,7 +125,7 @@ async def test_every_node_evaluates_a_gate_from_the_results_of_all_nodes(node_pa
     first, second = node_pair
     await wait_until_needs_are_met(first, second)
     for node in node_pair:
-        await node.keeper.reconfigure(parse(CONFIG_TEXT.replace("10m", "100ms"), "f", {}))
+        await node.reconfigure(parse(CONFIG_TEXT.replace("10m", "100ms"), "f", {}))
     await first.clock.advance_until(lambda: first.gate().is_open and second.gate().is_open)
     second.checks["west"].result = Result(Status.UNHEALTHY, "nobody answers")
     await first.clock.advance_until(lambda: first.gate().state == "closed")
@@ -121,18 +138,18 @@ async def test_every_node_evaluates_a_gate_from_the_results_of_all_nodes(node_pa
 
 async def test_node_shows_the_failing_checks_of_other_nodes(node_pair: tuple[GateNode, GateNode]) -> None:
     first, second = node_pair
-    await first.clock.advance_until(lambda: [node.healthy_checks for node in first.keeper.other_nodes()] == [2])
+    await first.clock.advance_until(lambda: [node.healthy_checks for node in first.exchange.other_nodes()] == [2])
     second.checks["west"].result = Result(Status.UNHEALTHY, "nobody answers")
-    await first.clock.advance_until(lambda: [[check.name for check in node.checks] for node in first.keeper.other_nodes()] == [["west"]])
-    (failing,) = first.keeper.other_nodes()[0].checks
-    assert first.keeper.other_nodes()[0].page.startswith("http://")
+    await first.clock.advance_until(lambda: [[check.name for check in node.checks] for node in first.exchange.other_nodes()] == [["west"]])
+    (failing,) = first.exchange.other_nodes()[0].checks
+    assert first.exchange.other_nodes()[0].page.startswith("http://")
     assert (failing.status, failing.sentence) == ("unhealthy", "nobody answers")
 
 
 async def test_gate_is_unknown_when_a_reporting_node_is_unreachable(node_pair: tuple[GateNode, GateNode]) -> None:
     first, second = node_pair
     await wait_until_needs_are_met(first)
-    await second.keeper.stop()
+    await second.stop()
     first.clock.shift_s += 60
     gate = first.gate()
     assert (gate.state, gate.needs[0].name, gate.needs[0].sentence) == ("unknown", "east", "n2 is unreachable")
@@ -143,9 +160,9 @@ async def test_gate_is_unknown_when_a_reporting_node_is_unreachable(node_pair: t
 async def test_node_that_just_started_assumes_that_its_peers_are_reachable(tmp_path: Path) -> None:
     """Otherwise it would abandon a step that another node is running."""
     async with gate_node("n1", tmp_path) as node:
-        assert node.keeper.reachable_nodes() == {"n1", "n2"}
+        assert node.exchange.reachable_nodes() == {"n1", "n2"}
         node.clock.shift_s += 60
-        assert node.keeper.reachable_nodes() == {"n1"}
+        assert node.exchange.reachable_nodes() == {"n1"}
 
 
 async def test_the_cloudspaces_are_known_on_every_node(node_pair: tuple[GateNode, GateNode]) -> None:
@@ -179,9 +196,9 @@ async def test_changed_gate_configuration_is_applied_without_a_restart(tmp_path:
     async with gate_node("n1", tmp_path, SINGLE_NODE_CONFIG, east=EAST_RESULT, west=west_result(FIRST_POOL)) as node:
         await node.clock.advance_until(lambda: "other (available: first)" in node.gate().needs[0].sentence)
         assert node.gate().state == "unknown"
-        await node.keeper.reconfigure(parse(SINGLE_NODE_CONFIG.replace("west/other", "west/first"), "f", {}))
+        await node.reconfigure(parse(SINGLE_NODE_CONFIG.replace("west/other", "west/first"), "f", {}))
         await node.clock.advance_until(lambda: node.gate().is_open)
-        await node.keeper.reconfigure(parse(SINGLE_NODE_CONFIG[: SINGLE_NODE_CONFIG.index("gates:")], "f", {}))
+        await node.reconfigure(parse(SINGLE_NODE_CONFIG[: SINGLE_NODE_CONFIG.index("gates:")], "f", {}))
         assert (node.keeper.gates(), node.keeper.ha(())) == ((), None)
 
 
@@ -190,5 +207,5 @@ async def test_degraded_check_satisfies_a_gate_only_with_allow_degraded(tmp_path
     text = SINGLE_NODE_CONFIG.replace(", west, west/other", "")
     async with gate_node("n1", tmp_path, text, east=degraded) as node:
         await node.clock.advance_until(lambda: node.gate().state == "closed")
-        await node.keeper.reconfigure(parse(text.replace("hold:", "allow_degraded: true, hold:"), "f", {}))
+        await node.reconfigure(parse(text.replace("hold:", "allow_degraded: true, hold:"), "f", {}))
         await node.clock.advance_until(lambda: node.gate().is_open)

@@ -11,13 +11,14 @@ from agent.configuration.loader import parse
 from agent.configuration.model import Configuration
 from agent.coordination.local.coordinator import LocalCoordinator
 from agent.decision.event_kind import EventKind
-from agent.monitoring.gates import GateKeeper
+from agent.monitoring.result_exchange import ResultExchange
 from agent.monitoring.scheduler import Scheduler
 from agent.notifications.notifier import Notifier, web_ui_url
 from agent.reporting.events import EventLog
 from agent.reporting.metrics import Metrics
 from agent.reporting.status import StatusDocument
 from tests.servers.webhook_receiver import Receiver, receiving
+from tests.unit.agent.monitoring.test_gates import empty_history
 from tests.unit.agent.node_harness import ShiftedClock
 from tests.unit.agent.reporting.samples import check_status, document
 
@@ -67,9 +68,9 @@ async def harness(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncItera
     store = await LocalCoordinator.open(tmp_path / "s", clock)
     audit = EventLog(clock, structlog.get_logger())
     scheduler = Scheduler(clock)
-    gates = GateKeeper("pg1", clock, store, scheduler, audit)
+    results = ResultExchange("pg1", clock, store, scheduler, empty_history())
     status_source = FakeStatusSource(replace(document(), groups=(), checks=(check_status("web", status="unhealthy"),)))
-    notifier = Notifier("pg1", clock, store, gates, audit, Metrics(), status_source.read_status, tmp_path)
+    notifier = Notifier("pg1", clock, store, results, audit, Metrics(), status_source.read_status, tmp_path)
     yield NotifierHarness(notifier, audit, status_source, clock)
     await notifier.stop()
     await store.close()

@@ -27,7 +27,7 @@ from agent.coordination.remediation_runs import (
 from agent.coordination.values import encode
 from agent.decision.event_kind import EventKind
 from agent.decision.transaction import Operation, Verb
-from agent.monitoring.gates import GateKeeper
+from agent.monitoring.result_exchange import ResultExchange
 from agent.monitoring.scheduler import Scheduler
 from agent.monitoring.silences import Silences
 from agent.operations.groups import GroupOperations
@@ -38,6 +38,7 @@ from agent.reporting.events import EventLog
 from checks.base import Result, Status
 from tests.polling import eventually_async, holds_async
 from tests.servers.static_http import answering_http
+from tests.unit.agent.monitoring.test_gates import empty_history
 from tests.unit.agent.monitoring.test_scheduler import ScriptedCheck, scheduled
 from tests.unit.agent.node_harness import ShiftedClock
 
@@ -88,9 +89,9 @@ async def remediating_node(directory: Path, step: str, mode: str = "act", firing
     store = await LocalCoordinator.open(directory / "s.sqlite", clock)
     scheduler = Scheduler(clock)
     audit = EventLog(clock, structlog.get_logger())
-    gates = GateKeeper("n1", clock, store, scheduler, audit)
+    results = ResultExchange("n1", clock, store, scheduler, empty_history())
     silences = Silences(clock, store, audit)
-    remediator = Remediator("n1", clock, store, gates, audit, GroupOperations(clock, store, audit, {}, {}), silences)
+    remediator = Remediator("n1", clock, store, results, audit, GroupOperations(clock, store, audit, {}, {}), silences)
     agent = RemediatingNode(directory, clock, store, audit, remediator, silences)
     check = ScriptedCheck()
     check.result = Result(Status.UNHEALTHY, "nobody answers")
@@ -101,14 +102,14 @@ async def remediating_node(directory: Path, step: str, mode: str = "act", firing
         steps = f'{{command: {{run: [/bin/sh, -c, "{step}"]}}}}'
         agent.text = FILE.format(url=url.removesuffix("/healthz"), steps=steps, mode=mode)
         configuration = parse(agent.text, "f", {})
-        await gates.reconfigure(configuration)
+        await results.reconfigure(configuration)
         silences.reconfigure(configuration)
         agent.remediator.reconfigure(configuration)
         try:
             yield agent
         finally:
             await agent.remediator.stop()
-            await gates.stop()
+            await results.stop()
             await silences.stop()
             await scheduler.close()
             await store.close()
@@ -239,7 +240,8 @@ async def test_a_pause_stops_a_step_that_was_about_to_start(tmp_path: Path) -> N
         await agent.remediator.stop()
         await agent.write("one", RUN)
         before = await agent.store.read(KEY_PREFIX, 5)
-        remediations = Remediations("n1", agent.clock, agent.store, agent.remediator._gates, agent.audit, {}, {}, agent.silences)
+        groups = GroupOperations(agent.clock, agent.store, agent.audit, {}, {})
+        remediations = Remediations("n1", agent.clock, agent.store, agent.remediator._results, agent.audit, groups, agent.silences)
         await remediations.pause("anna", "", is_paused=True)
         await agent.remediator._start_step(("one", "n1"), parse_runs(before)["one", "n1"], before, "")
         assert await agent.run("one") == RUN

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agent.daemon.group_status_service import complete_status
+from agent.daemon.status_service import complete_status
 from agent.decision.group import Candidacy, Durability, FenceLayer, GroupSpec, OnCrash
 from agent.decision.lease import HeldLease, LeaseRecord, LeaseState, ObservedLease, Position, Terms
 from agent.decision.transaction import Entry

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from agent.coordination.reading import LONG_AGO_S
-from agent.daemon.group_status_service import complete_status
+from agent.daemon.status_service import complete_status
 from agent.decision.high_water_mark import HighWaterMark, TimedMark
 from agent.decision.lease import LeaseState, Position
 from agent.decision.view import ServiceState, ServiceView, View

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from agent.daemon.group_status_service import complete_status
+from agent.daemon.status_service import complete_status
 from agent.decision.lease import Position
 from agent.decision.view import Observation, View
 from agent.notifications.conditions import alert_conditions

@@ -76,7 +76,7 @@ async def peer() -> AsyncIterator[Peer]:
         FakeAgent().sources,
         Metrics(),
         Access(None),
-        PeerHandlers(PeerVerifier("pg2", KEYS, ShiftedClock()), {"pg": voter}, {"pg": vips.receive_encoded}),
+        PeerHandlers(PeerVerifier("pg2", KEYS, ShiftedClock()), {"pg": voter}, {"pg": vips.receive}),
     )
     server = await serve(app, "127.0.0.1", 0)
     yield Peer(server, voter)

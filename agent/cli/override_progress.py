@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import signal
 import sys
 from collections.abc import Callable, Iterator
@@ -10,11 +11,12 @@ from dataclasses import dataclass
 
 from agent.cli.api_client import ApiClient
 from agent.cli.errors import EXIT_FAILURE, EXIT_INTERRUPTED, EXIT_OK, EXIT_UNKNOWN, NoAgentReachable, Refused
-from agent.cli.operator_requests import POLL_S, REQUEST_TIMEOUT_S, await_clients, operator_name
+from agent.cli.operator_requests import ApiRequest, ChangePrinter, operator_name
 from agent.cli.options import echo_stderr
 from agent.decision.command import IntentOutcome
 from agent.decision.operator.order import ABANDON_AFTER_S, ORDER_TIMEOUT_S, OrderKind, OrderRequest
 from agent.decision.view import RebuildProgress, ServiceState
+from agent.operations.requests import POLL_S, REQUEST_TIMEOUT_S, RequestResult
 from agent.reporting.group_status import is_streaming
 from agent.reporting.orders import percent_of, progress_text
 from agent.reporting.status import GroupStatus, MemberStatus, OrderStatus
@@ -66,25 +68,22 @@ def deferred_interrupts() -> Iterator[Callable[[], bool]]:
             signal.signal(number, handler)
 
 
-def verify_result(
-    result: Result,
-    client: ApiClient,
-    group: str,
-    is_interrupted: Callable[[], bool],
-    label: str,
-    *,
-    expected_leader: str | None = None,
-    before: GroupStatus | None = None,
-) -> Result:
-    """Return `result` if clients can use the group, or else a failed or unknown result. `before` is the status before a switchover."""
-    try:
-        status, problem = await_clients(client, group, before, expected_leader, is_interrupted=is_interrupted, label=label)
-    except (NoAgentReachable, Refused) as error:
-        return Result("unknown", f"{result.sentence}. Whether clients can use {group} is unknown: {error}", EXIT_UNKNOWN)
-    if not problem:
-        return result
-    sentence = f"{result.sentence}. However, {problem}. See: quorate status {group}"
-    return Result("failed", sentence, EXIT_INTERRUPTED if is_interrupted() else EXIT_FAILURE, tuple(_notes(status)))
+def verify_result(result: Result, request: ApiRequest, expected_leader: str | None = None) -> Result:
+    """Return `result` if clients can use the group, or else a failed or unknown result."""
+    verified = asyncio.run(request.verify(result.sentence, expected_leader))
+    return result if verified.outcome is IntentOutcome.DONE else result_of(verified, request)
+
+
+def result_of(ended: RequestResult, request: ApiRequest) -> Result:
+    if ended.error is not None:
+        return Result("unknown", ended.sentence, EXIT_UNKNOWN)
+    if ended.outcome is None:
+        return Result("running", "stopped watching; the switchover continues. See: quorate status", EXIT_INTERRUPTED)
+    if ended.outcome is IntentOutcome.DONE:
+        return Result("done", ended.sentence, EXIT_OK)
+    if ended.status is None:
+        return Result(ended.outcome.value, ended.sentence)
+    return Result("failed", ended.sentence, EXIT_INTERRUPTED if request.is_interrupted() else EXIT_FAILURE, tuple(_notes(ended.status)))
 
 
 class OrderWatch:
@@ -99,7 +98,8 @@ class OrderWatch:
         self._path = f"/api/v1/groups/{group}/orders/{order.identity}"
         self._status_hint = f"See: quorate status {group}"
         self._clock = SystemClock()
-        self._last_shown = ""
+        self._show = ChangePrinter(label)
+        self._request = ApiRequest(client=client, group=group, is_interrupted=is_interrupted, show=self._show)
         self._repeat_at = self._clock.now()
         self._status: GroupStatus | None = None
         self._old_error: str | None = None
@@ -134,7 +134,7 @@ class OrderWatch:
             return Result("failed", f"{order.node} got the lease, but has lost it again. {self._status_hint}")
         verb = "remains" if order.keeps_primary else "is"
         result = Result("done", f"{order.node} {verb} the leader of {self._group} in epoch {status.epoch}", EXIT_OK, tuple(_notes(status)))
-        return verify_result(result, self._client, self._group, self._is_interrupted, self._label, expected_leader=order.node)
+        return verify_result(result, self._request, expected_leader=order.node)
 
     def _withdraw(self) -> bool:
         """Withdraw the order, and return whether it is known to be closed. A withdrawal can be repeated, and any agent can carry it out."""
@@ -166,7 +166,7 @@ class OrderWatch:
             return Result(str(self._order.outcome), f"{self._order.sentence}. {self._status_hint}")
         if self._order.outcome is not None and self._wait(lambda status: _streams_from_leader(status, node), REQUEST_TIMEOUT_S):
             result = Result("done", f"{node} was rebuilt and is streaming", EXIT_OK)
-            return verify_result(result, self._client, self._group, self._is_interrupted, self._label)
+            return verify_result(result, self._request)
         if self._is_interrupted():
             return Result("running", f"stopped watching; the rebuild of {node} continues. {self._status_hint}", EXIT_INTERRUPTED)
         if self._order.outcome is None:
@@ -216,15 +216,10 @@ class OrderWatch:
 
     def _show_rebuild(self, node: str, progress: RebuildProgress) -> None:
         stage = f"{progress.phase} {percent_of(progress) // 10}"
-        if stage != self._last_shown or has_passed(self._repeat_at, self._clock.now()):
+        if stage != self._show.last_line or has_passed(self._repeat_at, self._clock.now()):
             echo_stderr(f"  {node}: {progress_text(progress)}")
-            self._last_shown = stage
+            self._show.last_line = stage
             self._repeat_at = self._clock.now().after(REPEAT_INTERVALS_S[not sys.stderr.isatty()])
-
-    def _show(self, line: str) -> None:
-        if line != self._last_shown:
-            echo_stderr(f"  {self._label}{line}")
-            self._last_shown = line
 
 
 def _streams_from_leader(status: GroupStatus, node: str) -> bool:

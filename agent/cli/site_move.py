@@ -6,6 +6,7 @@ repeated after a partial failure. If each site has its own coordinator, a switch
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
@@ -14,15 +15,15 @@ from functools import partial
 import typer
 
 from agent.cli.api_client import ApiClient
-from agent.cli.errors import EXIT_INTERRUPTED, EXIT_OK, EXIT_UNKNOWN, NoAgentReachable, Refused
-from agent.cli.operator_requests import follow_intent, submit_intent
+from agent.cli.errors import EXIT_OK, EXIT_UNKNOWN, NoAgentReachable, Refused
+from agent.cli.operator_requests import ApiRequest, ChangePrinter
 from agent.cli.options import ClientOptions, Output, echo, echo_json
 from agent.cli.orders import Arguments, Confirmation, confirm_plan, plan_order, print_plan, submit_order
-from agent.cli.override_progress import OrderWatch, Result, deferred_interrupts, verify_result
+from agent.cli.override_progress import OrderWatch, Result, deferred_interrupts, result_of, verify_result
 from agent.configuration.group_spec import coordinator_sites
 from agent.configuration.model import Configuration
 from agent.configuration.site_choice import groups_for_site, nodes_named
-from agent.decision.command import IntentOutcome
+from agent.decision.view import IntentKind
 from agent.reporting.orders import PlanStatus
 from agent.reporting.site_switchover import running_primary, switchover_plan
 from agent.reporting.status import GroupStatus
@@ -59,8 +60,8 @@ class Move:
     plan: PlanStatus | None = None
     result: Result | None = None
     identity: str | None = None
-    before: GroupStatus | None = None
-    """The group's status when an ordinary switchover was planned."""
+    leader: str | None = None
+    """The group's leader when an ordinary switchover was planned."""
 
 
 def move_to_site(request: SiteRequest, confirmation: Confirmation, options: ClientOptions) -> None:
@@ -130,7 +131,7 @@ def _plan(configuration: Configuration, request: SiteRequest, client: ApiClient,
         return replace(move, result=Result("skipped", f"{primary} is the leader, and the group needs no recovery", EXIT_OK))
     if request.kind == SWITCHOVER:
         plan = switchover_plan(status, plan, site_nodes, is_order=not has_one_coordinator)
-        move = replace(move, arguments=None, before=status) if has_one_coordinator else move
+        move = replace(move, arguments=None, leader=status.leader) if has_one_coordinator else move
     plan = replace(plan, command=request.command_line(group), refusal=_in_terms_of_sites(plan, status, request))
     return replace(move, plan=plan, result=Result("refused", plan.refusal) if plan.refusal else None)
 
@@ -202,28 +203,20 @@ def _execute(move: Move, reason: str, is_interrupted: Callable[[], bool]) -> Mov
     clients could not use it.
     """
     label = f"{move.group}: "
+    request = ApiRequest(client=move.client, group=move.group, reason=reason, is_interrupted=is_interrupted, show=ChangePrinter(label))
     if move.result is not None:
-        return replace(move, result=verify_result(move.result, move.client, move.group, is_interrupted, label))
+        return replace(move, result=verify_result(move.result, request))
     assert move.plan is not None
-    node = move.plan.node
     try:
         if move.arguments is not None:
             order = submit_order(move.client.only(move.planner), move.group, move.arguments, move.plan, reason)
             return replace(move, identity=order.identity, result=OrderWatch(move.client, move.group, order, is_interrupted, label).follow())
-        move = replace(move, identity=submit_intent(move.client, SWITCHOVER, move.group, node, reason))
-        intent = follow_intent(move.client, move.group, str(move.identity), is_interrupted, label)
+        result = result_of(asyncio.run(request.run(IntentKind.SWITCHOVER, move.plan.node, move.leader)), request)
     except Refused as error:
-        return replace(move, result=Result("refused", str(error)))
+        result = Result("refused", str(error))
     except NoAgentReachable as error:
-        return replace(move, result=Result("unknown", str(error), EXIT_UNKNOWN))
-    if intent is None or intent.outcome is None:
-        return replace(move, result=Result("running", "stopped watching; the switchover continues. See: quorate status", EXIT_INTERRUPTED))
-    if intent.outcome is not IntentOutcome.DONE:
-        return replace(move, result=Result(intent.outcome.value, intent.sentence))
-    done = Result("done", intent.sentence, EXIT_OK)
-    return replace(
-        move, result=verify_result(done, move.client, move.group, is_interrupted, label, expected_leader=node, before=move.before)
-    )
+        result = Result("unknown", str(error), EXIT_UNKNOWN)
+    return replace(move, identity=request.identity or None, result=result)
 
 
 def _with_default_result(moves: Sequence[Move], result: Result) -> list[Move]:

@@ -11,8 +11,11 @@ from typing import ClassVar, Generic, Protocol, TypeVar
 
 from pydantic import BaseModel
 
+from agent.decision.command import IntentOutcome
+from agent.decision.view import IntentKind
 from agent.jobs.host import Host
 from agent.jobs.record import Job, Step
+from agent.operations.groups import LocalRequest
 from agent.reporting.job_status import JobOutcome
 from agent.toolkit.errors import QuorateError, RequestRefused
 
@@ -144,6 +147,17 @@ class JobKind(ABC, Generic[P, R]):
         self.host = host
         self.subject = subject
         self.parameters = parameters
+
+    def _group_request(self, context: JobContext[R], why: str = "") -> LocalRequest:
+        return LocalRequest(groups=self.host.groups, group=self.subject, who=context.job.who, why=why, show=context.progress)
+
+    async def _pause_or_resume(self, context: JobContext[R], kind: IntentKind, why: str) -> None:
+        """Client access is not verified, because the job may have stopped the primary."""
+        request = self._group_request(context, why)
+        await context.ensure_owner()
+        await request.submit(kind)
+        if (intent := await request.wait()) and intent.outcome is not IntentOutcome.DONE:
+            raise JobFailed(f"cannot {kind.value} {self.subject}: {intent.sentence}")
 
     @abstractmethod
     async def plan(self, *, is_scheduled: bool) -> Plan[R]:

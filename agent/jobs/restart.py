@@ -71,21 +71,19 @@ class RestartSteps(JobKind[P, R]):
     """The steps that this job shares with the rolling restart."""
 
     async def switch_over(self, context: JobContext[R]) -> None:
-        groups = self.host.groups
-        job = context.job
         if not context.results.intent:
             if self._group().leader != self.host.node:
                 return
             await self._require_shared_changes(context, await self._note_changes(context))
             await self._prepare_restart(context)
             await context.ensure_owner()
-            why = job.why or f"restart of {self.host.node}"
-            context.record(replace(context.results, intent=await groups.submit(IntentKind.SWITCHOVER, self.subject, None, job.who, why)))
-        intent = await groups.wait_for_intent(self.subject, context.results.intent, lambda: context.progress(self._group().sentence))
-        if intent.outcome is not IntentOutcome.DONE:
-            raise JobFailed(f"the switchover failed, so {self.host.node} was not restarted: {intent.sentence}")
-        if problem := await groups.verify_clients(self.subject, self.host.node):
-            raise JobFailed(f"the switchover has ended, but {problem}. See: quorate status {self.subject}")
+        request = self._group_request(context, context.job.why or f"restart of {self.host.node}")
+        request.identity = context.results.intent
+        request.on_submitted = lambda identity: context.record(replace(context.results, intent=identity))
+        request.on_pending = lambda: context.progress(self._group().sentence)
+        result = await request.run(IntentKind.SWITCHOVER, leader=self.host.node)
+        if result.outcome is not IntentOutcome.DONE:
+            raise JobFailed(f"the switchover failed, so {self.host.node} was not restarted: {result.sentence}")
 
     async def await_streaming(self, context: JobContext[R]) -> None:
         await self._wait(context, lambda group: is_streaming(group, self.host.node))

@@ -12,7 +12,6 @@ import contextlib
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
-from agent.decision.command import IntentOutcome
 from agent.decision.conditions import is_under_operator_control
 from agent.decision.view import IntentKind, Inventory
 from agent.engines.contract import SupportsSettings
@@ -149,20 +148,13 @@ class RollingRestart(RestartSteps[RollingRestartParameters, RollingRestartResult
         await self._prepare_restart(context)
         context.record(replace(context.results, has_paused=True))
         await context.save()
-        await self._run_intent(context, IntentKind.PAUSE)
+        await self._pause_or_resume(context, IntentKind.PAUSE, context.job.why or "restart of the primary")
 
     async def resume(self, context: Context) -> None:
         if context.results.has_paused and self._group().paused:
-            await self._run_intent(context, IntentKind.RESUME)
+            await self._pause_or_resume(context, IntentKind.RESUME, context.job.why or "restart of the primary")
             await context.wait_until(lambda: not self._group().paused, "the end of the pause")
         context.record(replace(context.results, has_paused=False))
-
-    async def _run_intent(self, context: Context, kind: IntentKind) -> None:
-        await context.ensure_owner()
-        identity = await self.host.groups.submit(kind, self.subject, None, context.job.who, context.job.why or "restart of the primary")
-        intent = await self.host.groups.wait_for_intent(self.subject, identity)
-        if intent.outcome is not IntentOutcome.DONE:
-            raise JobFailed(f"cannot {kind.value} {self.subject}: {intent.sentence}")
 
     async def restart_primary(self, context: Context) -> None:
         loop = self.host.loops[self.subject]

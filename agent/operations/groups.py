@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from itertools import chain
 from typing import TYPE_CHECKING
 
@@ -25,23 +26,20 @@ from agent.decision.operator.order_plan import OrderPlan, context_for_order, pla
 from agent.decision.situation import Situation
 from agent.decision.view import IntentKind, ServiceState
 from agent.group.loop import GroupLoop
-from agent.reporting import client_access
-from agent.reporting.client_access import client_problem
+from agent.operations.requests import POLL_S, GroupRequest
 from agent.reporting.events import EventLog
 from agent.reporting.group_status import build_group_status
 from agent.reporting.orders import plan_status
-from agent.reporting.status import WritesStatus
+from agent.reporting.status import GroupStatus, WritesStatus
 from agent.reporting.write_availability import observe_writes
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
+from agent.toolkit.polling import Polling
 
 if TYPE_CHECKING:
     from agent.engines.sentinel.loop import SentinelLoop
 
 TIMEOUT_S = 5.0
-POLL_S = 0.2
-INTENT_TIMEOUT_S = 120.0
-"""How long to wait for the outcome of an operator request. It is longer than the rules let a request stay pending."""
 UNSTABLE_SITUATIONS = frozenset(
     {
         *(Situation.PAUSED, Situation.PROMOTING, Situation.CRASHED, Situation.HUNG, Situation.UNFENCED, Situation.STEPPING_DOWN),
@@ -157,39 +155,25 @@ class GroupOperations:
         return summary
 
     async def _switch_over(self, group: str, node: str) -> tuple[bool, str]:
+        request = LocalRequest(groups=self, group=group, who="a remediation", why=f"an alert about {node}")
         try:
-            identity = await self.submit(IntentKind.SWITCHOVER, group, None, "a remediation", f"an alert about {node}")
-            intent = await self.wait_for_intent(group, identity)
+            result = await request.run(IntentKind.SWITCHOVER, leader=node)
         except CoordinationError as error:
             return False, f"the switchover of {group} failed: {error}"
-        if intent.outcome is not IntentOutcome.DONE:
-            return False, f"the switchover of {group} failed: {intent.sentence}"
-        if problem := await self.verify_clients(group, node):
-            return False, f"the switchover of {group} has ended, but {problem}"
-        return True, f"switched over {group}: {intent.sentence}"
+        if result.outcome is not IntentOutcome.DONE:
+            return False, f"the switchover of {group} failed: {result.sentence}"
+        return True, f"switched over {group}: {result.sentence}"
 
-    async def verify_clients(self, group: str, former_leader: str | None = None) -> str:
-        """Wait until clients can use the group with a leader other than `former_leader`.
-
-        Return "" on success, or the remaining problem after the timeout. For a Sentinel group, return "" at once, because its switchover
-        includes this verification.
-        """
+    def client_status(self, group: str) -> GroupStatus | None:
+        """Return the current status of the members, writes and routes, or None for a Sentinel group, whose switchover verifies them."""
         if group in self._sentinel_groups:
-            return ""
-        for _ in range(round(client_access.VERIFY_TIMEOUT_S / POLL_S)):
-            if not (problem := self._client_problem(self._loops[group], former_leader)):
-                break
-            await asyncio.sleep(POLL_S)
-        return problem
-
-    def _client_problem(self, loop: GroupLoop, former_leader: str | None) -> str:
+            return None
+        loop = self._loops[group]
         view = loop.fresh_view()
         now = self._clock.now()
         observation = observe_writes(view, None if loop.decision is None else loop.decision.sync_wait, now)
         status = build_group_status(view, "", "", "", (), now)
-        return client_problem(
-            replace(status, writes=WritesStatus(observation.accepts_writes, observation.node, 0.0, observation.sentence)), former_leader
-        )
+        return replace(status, writes=WritesStatus(observation.accepts_writes, observation.node, 0.0, observation.sentence))
 
     def _is_leader_known(self, group: str) -> bool:
         loop = self._loops.get(group)
@@ -214,22 +198,6 @@ class GroupOperations:
         snapshot = await self.coordinator_of(group).read(key, TIMEOUT_S)
         entry = snapshot.entries.get(key)
         return None if entry is None else decode(StoredIntent, entry.value)
-
-    async def wait_for_intent(self, group: str, identity: str, on_poll: Callable[[], None] = lambda: None) -> StoredIntent:
-        """Poll until a request has finished, calling `on_poll` each time. Raise CoordinationRefused if it is lost or takes too long."""
-        for _ in range(round(INTENT_TIMEOUT_S / POLL_S)):
-            try:
-                intent = await self.intent(group, identity)
-            except CoordinationError:
-                pass
-            else:
-                if intent is None:
-                    break
-                if intent.outcome is not None:
-                    return intent
-            on_poll()
-            await asyncio.sleep(POLL_S)
-        raise CoordinationRefused(f"the outcome of request {identity} is unknown. See: quorate status {group}")
 
     def forward_sentinel_event(self, master: str, sentence: str) -> tuple[str, ...]:
         """Pass a Sentinel event to the groups that use `master`, so that they poll again, and return their names.
@@ -306,14 +274,13 @@ class GroupOperations:
 
     async def wait_for_order(self, group: str, order: Order, on_poll: Callable[[], None] = lambda: None) -> Order:
         """Poll until the order is closed, calling `on_poll` each time. The caller enforces the deadline, since a rebuild may take hours."""
-        while order.outcome is None:
-            await asyncio.sleep(POLL_S)
+        async for _ in Polling(None, POLL_S):
             on_poll()
-            try:
+            with contextlib.suppress(CoordinationError):
                 stored = await self.order(group, order.identity)
-            except CoordinationError:
-                continue
-            order = stored or replace(order, outcome=IntentOutcome.EXPIRED, sentence="another order has replaced it")
+                order = stored or replace(order, outcome=IntentOutcome.EXPIRED, sentence="another order has replaced it")
+            if order.outcome is not None:
+                break
         return order
 
     async def _find_order(self, group: str, identity: str) -> tuple[Coordinator, Order | None]:
@@ -334,3 +301,28 @@ class GroupOperations:
             sentence = f"{order.request.command_line(group)}: {order.sentence}"
             self._audit.note(EventKind.INTENT_FINISHED, group, order.epoch, sentence, identity=identity)
         return order
+
+
+@dataclass(kw_only=True)
+class LocalRequest(GroupRequest):
+    """A request by a job or a remediation of this agent."""
+
+    unreachable_error = CoordinationError
+    groups: GroupOperations
+    who: str
+    why: str
+    on_submitted: Callable[[str], None] = lambda _identity: None
+    on_pending: Callable[[], None] = lambda: None
+
+    async def submit(self, kind: IntentKind, node: str | None = None) -> None:
+        self.identity = await self.groups.submit(kind, self.group, node, self.who, self.why)
+        self.on_submitted(self.identity)
+
+    async def _read_intent(self) -> StoredIntent | None:
+        return await self.groups.intent(self.group, self.identity)
+
+    async def _show_pending(self) -> None:
+        self.on_pending()
+
+    async def _read_status(self) -> GroupStatus | None:
+        return self.groups.client_status(self.group)

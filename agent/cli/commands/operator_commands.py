@@ -12,25 +12,23 @@ import asyncio
 import contextlib
 import sys
 import time
-from dataclasses import dataclass, replace
 from typing import Annotated
 
 import typer
 
 from actions.base import ActionError
-from agent.cli.api_client import ApiClient, client_of
+from agent.cli.api_client import client_of
 from agent.cli.errors import NoAgentReachable, Refused
 from agent.cli.job_progress import JobCommand, client_for
 from agent.cli.operator_requests import (
+    ApiRequest,
+    ChangePrinter,
     DetachOption,
     ReasonOption,
     YesOption,
-    await_clients,
     confirm,
-    follow_intent,
     group_status,
     require_member,
-    submit_intent,
     warn_of_switchover,
 )
 from agent.cli.options import (
@@ -50,11 +48,9 @@ from agent.cli.options import (
 from agent.cli.orders import Confirmation
 from agent.cli.site_move import SiteRequest, move_to_site
 from agent.configuration.group_spec import group_spec_of
-from agent.configuration.model import Configuration
-from agent.coordination.intents import StoredIntent
-from agent.decision.command import IntentOutcome
+from agent.decision.view import IntentKind
+from agent.operations.requests import RequestResult
 from agent.reporting.inventories import REPORT_PERIODS
-from agent.reporting.status import GroupStatus
 from agent.toolkit.errors import UsageError
 from agent.toolkit.files import is_locked
 
@@ -62,19 +58,6 @@ app = typer.Typer()
 
 
 NoWaitOption = Annotated[bool, typer.Option("--no-wait", help="Return as soon as the request is submitted.")]
-
-
-@dataclass(frozen=True, slots=True)
-class IntentRequest:
-    """A request to submit, and the options of the command that submits it."""
-
-    kind: str
-    group: str
-    node: str | None
-    reason: str
-    question: str
-    yes: bool
-    wait: bool
 
 
 @client_command(app)
@@ -108,8 +91,7 @@ def switchover(
     if dry_run:
         raise UsageError(f"--dry-run needs --site. For the candidates of a switchover, run `quorate explain {group}`")
     question = f"Switch {group} over to {to or 'the best candidate'}? Clients will be disconnected briefly."
-    request = IntentRequest("switchover", group, to, reason, question, yes=yes, wait=not no_wait)
-    execute_request(request, options.configuration(), options)
+    _execute(IntentKind.SWITCHOVER, group, reason, options, node=to, question="" if yes else question, no_wait=no_wait)
 
 
 @client_command(app)
@@ -121,8 +103,7 @@ def pause(
     Example: quorate pause pg-main --reason "storage work until 15:00"
     """
     question = f"Pause {group}? Automatic failover will be off until you resume the group."
-    request = IntentRequest("pause", group, None, reason, question, yes=yes, wait=not no_wait)
-    execute_request(request, options.configuration(), options)
+    _execute(IntentKind.PAUSE, group, reason, options, question="" if yes else question, no_wait=no_wait)
 
 
 @client_command(app)
@@ -131,61 +112,47 @@ def resume(group: GroupArgument, reason: ReasonOption = "", *, options: ClientOp
 
     Example: quorate resume pg-main
     """
-    request = IntentRequest("resume", group, None, reason, "", yes=True, wait=not no_wait)
-    execute_request(request, options.configuration(), options)
+    _execute(IntentKind.RESUME, group, reason, options, no_wait=no_wait)
 
 
-def execute_request(request: IntentRequest, configuration: Configuration, options: ClientOptions) -> None:
-    """Submit the request and follow it until it has finished. Raises typer.Exit if it was refused."""
-    require_known("group", request.group, configuration.groups)
-    if request.node is not None:
-        require_member(configuration, request.group, request.node, "--to ")
+def _execute(
+    kind: IntentKind, group: str, reason: str, options: ClientOptions, *, node: str | None = None, question: str = "", no_wait: bool
+) -> None:
+    """Ask any question, submit the request and follow it until it has finished. Raises typer.Exit if it was refused."""
+    configuration = options.configuration()
+    require_known("group", group, configuration.groups)
+    if node is not None:
+        require_member(configuration, group, node, "--to ")
     client = options.client(configuration)
-    question = request.question
-    status = None
-    if request.kind == "switchover":
+    leader = epoch = None
+    if kind is IntentKind.SWITCHOVER:
         with contextlib.suppress(NoAgentReachable):  # submitting the request reports this error
-            status = group_status(client, request.group)
+            status = group_status(client, group)
+            leader = status.leader
+            epoch = status.epoch
             for site in status.sites:
-                if request.node in site.nodes and site.coordinator_up is not None and not site.is_active:
-                    raise Refused(f"{request.node} is in the standby site. Use `quorate switchover {request.group} --site {site.name}`")
-            if warn_of_switchover(status):
+                if node in site.nodes and site.coordinator_up is not None and not site.is_active:
+                    raise Refused(f"{node} is in the standby site. Use `quorate switchover {group} --site {site.name}`")
+            if warn_of_switchover(status) and question:
                 question += " Acknowledged writes WILL BE LOST."
-    if not request.yes and sys.stdin.isatty() and not confirm(question):
+    if question and sys.stdin.isatty() and not confirm(question):
         raise Refused("cancelled")
-    identity = submit_intent(client, request.kind, request.group, request.node, request.reason)
-    finished = follow_intent(client, request.group, identity) if request.wait else None
-    if finished is not None and finished.outcome == "done" and request.kind != "pause":
-        before = status if status is not None and status.leader is not None and status.epoch == finished.epoch else None
-        finished = _verify_usable(finished, client, request, before, configuration)
-    _report(request, options.output, identity, finished)
+    has_routing = bool(configuration.groups[group].follows_leader)
+    request = ApiRequest(client=client, group=group, reason=reason, has_routing=has_routing, show=ChangePrinter())
+    result = asyncio.run(request.submit(kind, node) if no_wait else request.run(kind, node, leader, epoch))
+    _report(kind, request, result or RequestResult(None), options.output)
 
 
-def _verify_usable(
-    finished: StoredIntent, client: ApiClient, request: IntentRequest, before: GroupStatus | None, configuration: Configuration
-) -> StoredIntent:
-    """Verify the finished request, and mark it as expired if clients still cannot use the group.
-
-    The leader has completed its steps, but the command succeeds only once clients can use the group.
-    """
-    has_routing = bool(configuration.groups[request.group].follows_leader)
-    try:
-        status, problem = await_clients(client, request.group, before, request.node, has_routing=has_routing)
-    except NoAgentReachable as error:
-        raise NoAgentReachable(f"{finished.sentence}. Whether clients can use {request.group} is unknown: {error}") from None
-    if problem:
-        sentence = f"{finished.sentence}. However, {problem}. See: quorate status {request.group}"
-        return replace(finished, outcome=IntentOutcome.EXPIRED, sentence=sentence)
-    if request.kind == "resume" and not status.paused and status.blocking:
+def _report(kind: IntentKind, request: ApiRequest, result: RequestResult, output: Output) -> None:
+    outcome = "recorded" if result.outcome is None else result.outcome.value
+    sentence = result.sentence
+    status = result.status
+    if result.error is not None:
+        raise NoAgentReachable(sentence) if isinstance(result.error, NoAgentReachable) else result.error
+    if kind is IntentKind.RESUME and outcome == "done" and status is not None and not status.paused and status.blocking:
         echo_stderr(f"warning: no failover is possible at the moment: {status.blocking[0]}")
-    return finished
-
-
-def _report(request: IntentRequest, output: Output, identity: str, finished: StoredIntent | None) -> None:
-    outcome = "recorded" if finished is None or finished.outcome is None else finished.outcome.value
-    sentence = "" if finished is None else finished.sentence
     if output is Output.JSON:
-        echo_json({"identity": identity, "group": request.group, "kind": request.kind, "outcome": outcome, "sentence": sentence})
+        echo_json({"identity": request.identity, "group": request.group, "kind": kind.value, "outcome": outcome, "sentence": sentence})
     elif outcome == "expired" and sentence:
         echo(sentence)
     else:

@@ -306,24 +306,20 @@ class FailoverDrill(JobKind[Parameters, Results]):
         return observation
 
     async def _switch_over(self, context: Context, leader: str, node: str | None) -> None:
-        job = context.job
+        """Return as soon as `leader` has stepped down. The drill verifies the rest with its own client."""
+
+        def has_stepped_down() -> bool:
+            group = self.host.group(self.subject)
+            return group is None or (group.leader != leader and not self._section.has_external_failover)
+
+        request = replace(self._group_request(context, context.job.why), is_interrupted=has_stepped_down)
         try:
-            request = await self.host.groups.submit(IntentKind.SWITCHOVER, self.subject, node, job.who, job.why)
+            await request.submit(IntentKind.SWITCHOVER, node)
         except CoordinationRefused as error:
             raise JobFailed(f"the switchover was refused: {error}") from None
         context.progress(f"waiting for {leader} to step down")
-        while (group := self.host.group(self.subject)) is not None and (group.leader == leader or self._section.has_external_failover):
-            try:
-                intent = await self.host.groups.intent(self.subject, request)
-            except CoordinationError:
-                intent = None
-            if intent is not None and intent.outcome is IntentOutcome.DONE:
-                return
-            if intent is not None and intent.outcome is not None:
-                raise JobFailed(
-                    f"the switchover {'was refused' if intent.outcome is IntentOutcome.REFUSED else 'failed'}: {intent.sentence}"
-                )
-            await asyncio.sleep(POLL_S)
+        if (intent := await request.wait()) and intent.outcome is not IntentOutcome.DONE:
+            raise JobFailed(f"the switchover {'was refused' if intent.outcome is IntentOutcome.REFUSED else 'failed'}: {intent.sentence}")
 
 
 class SwitchoverDrill(FailoverDrill):

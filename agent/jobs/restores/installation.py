@@ -245,19 +245,19 @@ class GroupRestore(JobKind[P, R]):
         if not self.record.paused:
             context.record(replace(context.results, has_paused=True))
             await context.save()
-        await self._run_intent(context, IntentKind.PAUSE)
+        await self._pause_or_resume(context, IntentKind.PAUSE, f"restore {context.job.identity}")
 
     async def resume(self, context: JobContext[R]) -> None:
         if context.results.has_paused:
             await self.wait_for_group_state(context)
-            await self._run_intent(context, IntentKind.RESUME)
+            await self._pause_or_resume(context, IntentKind.RESUME, f"restore {context.job.identity}")
 
     async def swap(self, context: JobContext[R]) -> None:
         await self.wait_for_group_state(context)
         if self._is_recovered(context.results):
             return
         if not self.record.paused:
-            await self._run_intent(context, IntentKind.PAUSE)
+            await self._pause_or_resume(context, IntentKind.PAUSE, f"restore {context.job.identity}")
             await context.wait_until(lambda: self.record.paused, "the pause")
         context.record(replace(context.results, epoch=context.results.epoch or self.record.epoch))
         await context.save()
@@ -288,8 +288,9 @@ class GroupRestore(JobKind[P, R]):
 
     async def verify(self, context: JobContext[R]) -> None:
         await self.wait_for_group_state(context)
-        if problem := await self.host.groups.verify_clients(self.subject):
-            raise JobFailed(f"{self.subject} was restored, but {problem}. See: quorate status {self.subject}")
+        result = await self._group_request(context).verify(f"{self.subject} was restored")
+        if result.outcome is not IntentOutcome.DONE:
+            raise JobFailed(result.sentence)
 
     # ------------------------------------------------------------------ access to the group
 
@@ -360,13 +361,6 @@ class GroupRestore(JobKind[P, R]):
             if name in self.host.configuration.groups[self.subject].members
         )
         context.conclude(f"{self.subject} was restored to {format_time(results.restored_wall_s or 0)}", (*outage, *kept, *absent))
-
-    async def _run_intent(self, context: JobContext[R], kind: IntentKind) -> None:
-        await context.ensure_owner()
-        identity = await self.host.groups.submit(kind, self.subject, None, context.job.who, f"restore {context.job.identity}")
-        intent = await self.host.groups.wait_for_intent(self.subject, identity)
-        if intent.outcome is not IntentOutcome.DONE:
-            raise JobFailed(f"cannot {kind.value} {self.subject}: {intent.sentence}")
 
     async def _run_order(self, context: JobContext[R], build_request: Callable[[], OrderRequest], is_done: Callable[[], bool]) -> None:
         """Submit the recovery or rebuild order from `build_request` as soon as it is accepted, and wait for it to finish.

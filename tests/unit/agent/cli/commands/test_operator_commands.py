@@ -1,18 +1,21 @@
 from __future__ import annotations
 
+import asyncio
 import io
 import json
 import sys
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
-from agent.cli import operator_requests
 from agent.decision.command import IntentOutcome
 from agent.decision.view import EndpointView, IntentKind
+from agent.operations import requests
 from agent.reporting import client_access
 from agent.reporting.status import SentinelStatus, WritesStatus
+from agent.toolkit import polling
 from tests.unit.agent.cli.conftest import Run
 from tests.unit.agent.node_harness import ShiftedClock
 from tests.unit.agent.web.fake_agent import FakeAgent
@@ -71,13 +74,13 @@ def test_progress_is_shown_while_waiting(quorate: Run, config: Path, fake_agent:
     fake_agent.request_outcome = None
     polls: list[float] = []
 
-    def poll(seconds: float) -> None:
+    async def poll(seconds: float) -> None:
         polls.append(seconds)
         if len(polls) == 2:
             identity, intent = next(iter(fake_agent.intents.items()))
             fake_agent.intents[identity] = type(intent)(intent.kind, None, 3, intent.who, intent.why, 0.0, IntentOutcome.DONE, "pg2 leads")
 
-    monkeypatch.setattr(operator_requests.time, "sleep", poll)
+    monkeypatch.setattr(polling, "asyncio", SimpleNamespace(**vars(asyncio) | {"sleep": poll}))
     result = quorate("switchover", "pg-main", "--config", config)
     assert (result.code, result.out, len(polls)) == (0, "done: pg2 leads\n", 2)
     assert result.err.count("leader: pg2, epoch 3") == 1, "each change is printed once"
@@ -85,7 +88,7 @@ def test_progress_is_shown_while_waiting(quorate: Run, config: Path, fake_agent:
 
 def test_waiting_for_a_request_times_out(quorate: Run, config: Path, fake_agent: FakeAgent, monkeypatch: pytest.MonkeyPatch) -> None:
     fake_agent.request_outcome = None
-    monkeypatch.setattr(operator_requests, "REQUEST_TIMEOUT_S", 0.5)
+    monkeypatch.setattr(requests, "REQUEST_TIMEOUT_S", 0.5)
     result = quorate("pause", "pg-main", "--config", config)
     assert result.code == 3
     assert "did not finish" in result.err
@@ -96,16 +99,16 @@ def test_timeout_counts_elapsed_time_when_polls_are_slow(
 ) -> None:
     fake_agent.request_outcome = None
     clock = ShiftedClock()
-    monkeypatch.setattr(operator_requests, "SystemClock", lambda: clock)
+    monkeypatch.setattr(polling, "_timer_now", clock.now)
     polls: list[float] = []
 
-    def poll(seconds: float) -> None:
+    async def poll(seconds: float) -> None:
         polls.append(seconds)
         clock.shift_s += 50.0  # each unreachable node delays a poll by seconds
 
-    monkeypatch.setattr(operator_requests.time, "sleep", poll)
+    monkeypatch.setattr(polling, "asyncio", SimpleNamespace(**vars(asyncio) | {"sleep": poll}))
     assert quorate("pause", "pg-main", "--config", config).code == 3
-    assert len(polls) == 3
+    assert polls == [requests.POLL_S] * 3 + [0], "the last attempt follows without a pause"
 
 
 def test_no_wait_returns_once_the_request_is_recorded(quorate: Run, config: Path, fake_agent: FakeAgent) -> None:

@@ -13,12 +13,12 @@ from agent.decision.election.candidate import Ranking
 from agent.decision.election.cooldown import Cooldown
 from agent.decision.election.veto import Veto
 from agent.decision.engine_contract import Engine, Loss, RejoinStep
+from agent.decision.findings import Finding
 from agent.decision.group import FenceLayer, GroupSpec
 from agent.decision.lease import MAX_DEBTS, CountedVote, Debt, HeldLease, LeaseRecord, LeaseState, Override, is_expired, is_same_boot
 from agent.decision.memory import Memory
 from agent.decision.once import once
 from agent.decision.operator.order import Divergence, OpenOrder
-from agent.decision.preconditions import PreconditionResult
 from agent.decision.replication import acknowledged, divergence, durability
 from agent.decision.replication.durability import SyncPlan, SyncWait
 from agent.decision.view import Intent, IntentKind, MemberView, ServiceState, View
@@ -632,7 +632,7 @@ class Context:
         return candidacy is not None and any(self.group.members[name].priority > candidacy.priority for name in fit_candidates)
 
     @once
-    def unfit(self) -> Mapping[str, PreconditionResult]:
+    def unfit(self) -> Mapping[str, Finding]:
         """Return the members that would fail as the leader, each with the precondition that shows it."""
         return fitness.unfit_members(self.view.members, self.group.renew_s, self.now)
 

@@ -14,7 +14,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from agent.configuration.model import Configuration, Group
-from agent.decision.preconditions import LoginFailure, PreconditionState
+from agent.decision.findings import FindingState
+from agent.decision.preconditions import LoginFailure
 from agent.decision.severity import Severity
 from agent.decision.view import ServiceState, View
 from agent.toolkit.clock import Clock
@@ -121,7 +122,7 @@ class Context:
 class Observation:
     """What one run of a test found for one subject. A field that is None has the value of the definition."""
 
-    state: PreconditionState
+    state: FindingState
     subject: str = ""
     sentence: str = ""
     member: str | None = None
@@ -133,12 +134,12 @@ class Observation:
 
 
 def passed(subject: str = "") -> Observation:
-    return Observation(PreconditionState.PASSED, subject)
+    return Observation(FindingState.PASSED, subject)
 
 
 def unknown(subject: str, sentence: str) -> Observation:
     """The test could not run. `sentence` says why."""
-    return Observation(PreconditionState.UNKNOWN, subject, sentence)
+    return Observation(FindingState.UNKNOWN, subject, sentence)
 
 
 def failed(
@@ -152,7 +153,7 @@ def failed(
     group: str = "",
 ) -> Observation:
     """The precondition does not hold. `sentence` is shown on every node, so it names the node that it is about."""
-    return Observation(PreconditionState.FAILED, subject, sentence, member, severity, consequence, remedy, group)
+    return Observation(FindingState.FAILED, subject, sentence, member, severity, consequence, remedy, group)
 
 
 Test = Callable[[Context], AsyncIterator[Observation] | Iterator[Observation]]

@@ -5,12 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
-from agent.decision.preconditions import VIP_LINK, PreconditionReport, PreconditionResult, PreconditionState
+from agent.decision.findings import MAX_PUBLISHED, Finding, FindingState
+from agent.decision.preconditions import VIP_LINK, PreconditionReport
 from agent.preconditions.definition import Context, Observation, Precondition, passed
 from agent.toolkit.instant import Instant, observer_elapsed_s
-
-MAX_PUBLISHED = 12
-"""The most findings in one heartbeat. The node's own status has all of them."""
 
 
 class ResultTracker:
@@ -19,7 +17,7 @@ class ResultTracker:
     def __init__(self, precondition: Precondition, context: Context) -> None:
         self.precondition = precondition
         self.context = context
-        self.results: tuple[PreconditionResult, ...] = ()
+        self.results: tuple[Finding, ...] = ()
         self.is_confirming = False
         """Whether a failure is younger than `confirm_s`."""
         self._failing_since: dict[str, tuple[Instant, float]] = {}
@@ -32,17 +30,17 @@ class ResultTracker:
     def record(self, observations: Sequence[Observation], now: Instant, wall_s: float, *, counts_at_once: bool = False) -> None:
         """Replace the results with those of a new run. A run that could not test a subject does not interrupt its failure."""
         latest = {observation.subject: observation for observation in observations or (passed(),)}
-        has_not_run = "" in latest and latest[""].state is PreconditionState.UNKNOWN
+        has_not_run = "" in latest and latest[""].state is FindingState.UNKNOWN
         self._failing_since = {
             subject: since
             for subject, since in self._failing_since.items()
-            if (latest[subject].state is not PreconditionState.PASSED if subject in latest else has_not_run)
+            if (latest[subject].state is not FindingState.PASSED if subject in latest else has_not_run)
         }
         previous = {result.subject: result for result in self.results}
         self.is_confirming = False
         results = []
         for subject, observation in latest.items():
-            result = PreconditionResult(
+            result = Finding(
                 self.precondition.name,
                 self.context.node,
                 observation.state.value,
@@ -53,19 +51,19 @@ class ResultTracker:
                 since_wall_s=wall_s,
             )
             last = previous.get(subject)
-            if observation.state is PreconditionState.FAILED:
+            if observation.state is FindingState.FAILED:
                 since, since_wall_s = self._failing_since.setdefault(subject, (now, wall_s))
                 is_young = observer_elapsed_s(since, now) < self.precondition.confirm_s
                 self.is_confirming = self.is_confirming or is_young
-                has_counted = last is not None and last.state in (PreconditionState.FAILED, PreconditionState.ACCEPTED)
+                has_counted = last is not None and last.state in (FindingState.FAILED, FindingState.ACCEPTED)
                 if is_young and not counts_at_once and not has_counted:
-                    result = replace(result, state=PreconditionState.UNKNOWN.value, sentence=f"not confirmed yet: {result.sentence}")
+                    result = replace(result, state=FindingState.UNKNOWN.value, sentence=f"not confirmed yet: {result.sentence}")
                 else:
                     result = self._as_failure(replace(result, since_wall_s=since_wall_s), observation)
             results.append(replace(result, since_wall_s=last.since_wall_s) if last is not None and last.state == result.state else result)
         self.results = tuple(results)
 
-    def _as_failure(self, result: PreconditionResult, observation: Observation) -> PreconditionResult:
+    def _as_failure(self, result: Finding, observation: Observation) -> Finding:
         definition = self.precondition
         default_member = self.context.node if definition.rules_out_successor else ""
         result = replace(
@@ -75,13 +73,13 @@ class ResultTracker:
             member=default_member if observation.member is None else observation.member,
         )
         is_accepted = any(entry.covers(result) for entry in self.context.configuration.preconditions.accept)
-        return replace(result, state=PreconditionState.ACCEPTED.value) if is_accepted else result
+        return replace(result, state=FindingState.ACCEPTED.value) if is_accepted else result
 
 
-def report_of(results: Iterable[PreconditionResult], tested_for: str) -> PreconditionReport:
+def report_of(results: Iterable[Finding], tested_for: str) -> PreconditionReport:
     """Return what a node with these results tells the other nodes of a group."""
     ordered = sorted(results, key=lambda result: (not result.defeats_failover, not result.member, not result.is_warning))
-    findings = [result for result in ordered if result.is_finding]
+    findings = [result for result in ordered if result.is_listed]
     links = {result.state for result in ordered if result.name == VIP_LINK}
-    has_vip_link = False if PreconditionState.FAILED in links else (links == {PreconditionState.PASSED} or None)
+    has_vip_link = False if FindingState.FAILED in links else (links == {FindingState.PASSED} or None)
     return PreconditionReport(tuple(findings[:MAX_PUBLISHED]), has_vip_link, tested_for)

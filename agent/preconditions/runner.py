@@ -11,7 +11,7 @@ from functools import partial
 from agent.configuration.model import Configuration
 from agent.decision.election.fitness import planned_change
 from agent.decision.event_kind import EventKind
-from agent.decision.preconditions import PreconditionResult, PreconditionState
+from agent.decision.findings import Finding, FindingState
 from agent.decision.severity import Severity
 from agent.decision.view import View
 from agent.engines.contract import SupportsSettings
@@ -79,7 +79,7 @@ class PreconditionRunner:
         for requests in self._login_requests.values():
             await requests.close()
 
-    def compare(self, group: str) -> tuple[PreconditionResult, ...]:
+    def compare(self, group: str) -> tuple[Finding, ...]:
         """Run the group's comparisons, and return this node's results for the group and for the node as a whole."""
         for tester in self._testers:
             if tester.precondition.scope is Scope.COMPARISON and tester.context.group_name == group:
@@ -104,7 +104,7 @@ class PreconditionRunner:
         self._tested_for[group] = change
         self._publish()
 
-    def results(self) -> tuple[PreconditionResult, ...]:
+    def results(self) -> tuple[Finding, ...]:
         """Return all results of this node. A group's comparisons are as recent as its last status."""
         return tuple(result for tester in self._testers for result in tester.results)
 
@@ -121,13 +121,13 @@ class PreconditionRunner:
             self._log_changes(before, tester.results)
             self._publish()
 
-    def _log_changes(self, before: tuple[PreconditionResult, ...], after: tuple[PreconditionResult, ...]) -> None:
-        was_failing = {result.subject for result in before if result.state == PreconditionState.FAILED}
+    def _log_changes(self, before: tuple[Finding, ...], after: tuple[Finding, ...]) -> None:
+        was_failing = {result.subject for result in before if result.state == FindingState.FAILED}
         for result in after:
-            if result.severity == Severity.INFO or (result.state == PreconditionState.FAILED) == (result.subject in was_failing):
+            if result.severity == Severity.INFO or (result.state == FindingState.FAILED) == (result.subject in was_failing):
                 continue
             subject = f" for {result.subject}" if result.subject else ""
-            sentence = result.line if result.state == PreconditionState.FAILED else f"{result.name}{subject} is now {result.state}"
+            sentence = result.line if result.state == FindingState.FAILED else f"{result.name}{subject} is now {result.state}"
             fields = {"precondition": result.name, "subject": result.subject, "state": result.state}
             self._parts.audit.note(EventKind.PRECONDITION_CHANGED, result.group or None, None, sentence, **fields)
 

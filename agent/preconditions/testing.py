@@ -9,7 +9,7 @@ from itertools import islice
 
 import structlog
 
-from agent.decision.preconditions import PreconditionResult
+from agent.decision.findings import Finding
 from agent.decision.severity import Severity
 from agent.preconditions.definition import Context, Observation, Precondition, Scope, failed, unknown
 from agent.preconditions.results import ResultTracker
@@ -37,7 +37,7 @@ class Tester(ResultTracker):
         self._thread: asyncio.Future[list[Observation]] | None = None
         self._compared_at: Instant | None = None
 
-    async def run(self, *, counts_at_once: bool = False) -> tuple[PreconditionResult, ...]:
+    async def run(self, *, counts_at_once: bool = False) -> tuple[Finding, ...]:
         """Run the test, and return the results from before it. With `counts_at_once`, a failure needs no confirmation."""
         observations: list[Observation] = []
         async with self._lock:
@@ -110,7 +110,7 @@ class Tester(ResultTracker):
         self.record(masked, self.context.clock.now(), self.context.clock.wall_s(), counts_at_once=counts_at_once)
 
 
-async def run_once(precondition: Precondition, context: Context) -> tuple[PreconditionResult, ...]:
+async def run_once(precondition: Precondition, context: Context) -> tuple[Finding, ...]:
     """Run a test for a command, which cannot wait for a failure to be confirmed."""
     tester = Tester(precondition, context)
     await tester.run(counts_at_once=True)

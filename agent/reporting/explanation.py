@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from types import MappingProxyType
 
 from agent.decision.decide import Decision
-from agent.decision.preconditions import PreconditionResult
+from agent.decision.findings import Finding
 from agent.reporting.group_status import reason_statuses
 from agent.reporting.status import ReasonStatus
 
@@ -49,7 +49,7 @@ class Explanation:
     """Why the running primary rejects or blocks writes; empty if it does not."""
     reasons: tuple[ReasonStatus, ...] = ()
     """The blocking and delaying reasons with their stable names. Empty if an older agent answered."""
-    findings: tuple[PreconditionResult, ...] = ()
+    findings: tuple[Finding, ...] = ()
     """The preconditions that have not passed."""
 
 

@@ -15,9 +15,9 @@ from typing import Annotated
 
 from pydantic import BeforeValidator, TypeAdapter, ValidationError
 
+from agent.decision.findings import Finding
 from agent.decision.group import FenceLayer
 from agent.decision.operator.order import DataLoss, Divergence
-from agent.decision.preconditions import PreconditionResult
 from agent.decision.view import EndpointView, RebuildProgress, ServiceState, VipState
 from agent.reporting import older_agents
 from agent.reporting.backup_status import BackupStatus
@@ -538,7 +538,7 @@ class GroupStatus:
     """`durability` is sync and `sync_timeout` is never, so no commit completes without a standby."""
     reasons: tuple[ReasonStatus, ...] = ()
     """Everything that blocks or delays a failover. Empty if an older agent answered."""
-    findings: tuple[PreconditionResult, ...] = ()
+    findings: tuple[Finding, ...] = ()
     """The preconditions that have not passed on a reachable node, the most urgent first. Advice is left out."""
 
     @property
@@ -633,7 +633,7 @@ class StatusDocument:
     """One for each of this node's groups that has backups."""
     traffic: tuple[TrafficStatus, ...] = ()
     silences: tuple[SilenceStatus, ...] = ()
-    preconditions: tuple[PreconditionResult, ...] = ()
+    preconditions: tuple[Finding, ...] = ()
     """The results of all preconditions that this node tests."""
 
     @property

@@ -9,7 +9,8 @@ from dataclasses import replace
 from random import Random
 
 from agent.decision.election.fitness import planned_change
-from agent.decision.preconditions import VIP_LINK, PreconditionReport, PreconditionResult, PreconditionState
+from agent.decision.findings import Finding, FindingState
+from agent.decision.preconditions import VIP_LINK, PreconditionReport
 from agent.decision.severity import Severity
 from agent.simulation import faults
 from agent.simulation.host import Host
@@ -42,7 +43,7 @@ def _run_tests(world: World) -> None:
     for host in world.voters:
         if host.agent is not None and host.agent.is_running and (view := host.agent.group.view) is not None:
             findings = tuple(
-                PreconditionResult(name, host.name, PreconditionState.FAILED.value, Severity.CRITICAL.value, member=host.name)
+                Finding(name, host.name, FindingState.FAILED.value, Severity.CRITICAL.value, member=host.name)
                 for name in sorted(host.failed_preconditions)
             )
             report = PreconditionReport(findings, VIP_LINK not in host.failed_preconditions, planned_change(view))

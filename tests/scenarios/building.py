@@ -14,6 +14,7 @@ from typing import Any
 from agent.decision.command import Command, HookRole, IntentOutcome, RejoinMode
 from agent.decision.context import Context
 from agent.decision.election.quorum import votes_needed
+from agent.decision.findings import Finding
 from agent.decision.group import Candidacy, Durability, FenceLayer, GroupSpec, OnCrash
 from agent.decision.lease import (
     Acknowledged,
@@ -30,7 +31,7 @@ from agent.decision.lease import (
 )
 from agent.decision.memory import Memory
 from agent.decision.operator.order import Divergence, NodeEpochState
-from agent.decision.preconditions import PreconditionReport, PreconditionResult
+from agent.decision.preconditions import PreconditionReport
 from agent.decision.promise import Promise
 from agent.decision.situation import Situation
 from agent.decision.transaction import Entry
@@ -629,5 +630,5 @@ def _preconditions(node: str, raw: Mapping[str, Any] | None) -> PreconditionRepo
     """`unfit` is the member against which the node reports a failure. With `has_tested`, it has tested for the first request."""
     if raw is None:
         return None
-    failure = PreconditionResult("port", node, "failed", "critical", sentence="it is closed", member=raw.get("unfit", ""))
+    failure = Finding("port", node, "failed", "critical", sentence="it is closed", member=raw.get("unfit", ""))
     return PreconditionReport((failure,) if failure.member else (), tested_for="i0" if raw.get("has_tested") else "")

@@ -28,7 +28,7 @@ from agent.configuration.notification_files import missing_apprise_errors
 from agent.configuration.schema import schema as schema_of_file
 from agent.configuration.secrets import value_warnings
 from agent.daemon.reload_result import WAIT_TIMEOUT_S, request_reload
-from agent.decision.preconditions import PreconditionState
+from agent.decision.findings import FindingState
 from agent.decision.severity import Severity
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import ConfigurationError, CoordinationError, QuorateError, UsageError
@@ -133,10 +133,10 @@ async def precondition_messages(configuration: Configuration, node: str) -> tupl
             continue
         for result in await run_once(definition, context):
             prefix = f"group {result.group}: " if result.group else ""
-            if result.state == PreconditionState.FAILED:
+            if result.state == FindingState.FAILED:
                 is_error = definition.in_check is Severity.CRITICAL and result.member in ("", node)
                 (errors if is_error else warnings)[prefix + result.line] = None
-            elif result.state == PreconditionState.UNKNOWN:
+            elif result.state == FindingState.UNKNOWN:
                 warnings[prefix + result.note] = None
     return tuple(warnings), tuple(errors)
 

@@ -14,7 +14,7 @@ from agent.cli.api_client import ApiClient
 from agent.cli.errors import NoAgentReachable, Refused
 from agent.cli.options import ClientOptions, Output, client_command, echo, echo_json, require_known
 from agent.configuration.model import Configuration
-from agent.decision.preconditions import PreconditionResult, PreconditionState
+from agent.decision.findings import Finding, FindingState
 from agent.decision.severity import Severity
 from agent.preconditions.catalogue import all_preconditions, applicable
 from agent.preconditions.definition import Precondition
@@ -29,7 +29,7 @@ app = typer.Typer()
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
+class Entry:
     """A result that has not passed. `sentence` says what is wrong and what follows from it, or why the test could not run."""
 
     topic: str
@@ -66,8 +66,8 @@ def doctor(
     statuses = None if offline else _statuses(configuration, options.client(configuration))
     results = (*asyncio.run(_own_results(configuration, statuses)), *_reported_results(statuses or {}))
     listed = [finding for finding in _findings(results, definitions) if not ignored & {finding.topic, finding.name}]
-    findings = sorted((finding for finding in listed if finding.state == PreconditionState.FAILED), key=lambda f: not f.is_critical)
-    notes = [finding for finding in listed if finding.state != PreconditionState.FAILED]
+    findings = sorted((finding for finding in listed if finding.state == FindingState.FAILED), key=lambda f: not f.is_critical)
+    notes = [finding for finding in listed if finding.state != FindingState.FAILED]
     if options.output is Output.JSON:
         echo_json({"ready": not findings, "findings": [*map(asdict, findings)], "notes": [*map(asdict, notes)]})
     else:
@@ -77,12 +77,12 @@ def doctor(
         raise typer.Exit(EXIT_CODES[Level.BAD if findings[0].is_critical else Level.FAIR])
 
 
-def _lines(findings: list[Finding], notes: list[Finding], *, offline: bool) -> Iterator[str]:
+def _lines(findings: list[Entry], notes: list[Entry], *, offline: bool) -> Iterator[str]:
     for finding in findings:
         yield f"{'critical' if finding.is_critical else 'warning'} [{finding.topic}] {finding.sentence}"
         yield f"  {finding.remedy}"
     for note in notes:
-        yield f"{'accepted' if note.state == PreconditionState.ACCEPTED else 'not tested'} [{note.name}] {note.sentence}"
+        yield f"{'accepted' if note.state == FindingState.ACCEPTED else 'not tested'} [{note.name}] {note.sentence}"
     if findings:
         yield f"{pluralise(len(findings), 'finding')}. To accept a risk, add --ignore TOPIC"
     else:
@@ -100,31 +100,31 @@ def _statuses(configuration: Configuration, client: ApiClient) -> dict[str, Stat
         return dict(zip(configuration.nodes, pool.map(read, configuration.nodes), strict=True))
 
 
-async def _own_results(configuration: Configuration, statuses: Mapping[str, StatusDocument | str] | None) -> list[PreconditionResult]:
+async def _own_results(configuration: Configuration, statuses: Mapping[str, StatusDocument | str] | None) -> list[Finding]:
     tests = applicable(configuration, "", SystemClock(), statuses=statuses)
     return [result for results in await asyncio.gather(*(run_once(*test) for test in tests)) for result in results]
 
 
-def _reported_results(statuses: Mapping[str, StatusDocument | str]) -> Iterator[PreconditionResult]:
+def _reported_results(statuses: Mapping[str, StatusDocument | str]) -> Iterator[Finding]:
     """Yield each agent's own results, and then those that it has heard from others, which this host may be unable to reach."""
     documents = [status for status in statuses.values() if isinstance(status, StatusDocument)]
     yield from (result for document in documents for result in document.preconditions)
     yield from (result for document in documents for group in document.groups for result in group.findings)
 
 
-def _findings(results: tuple[PreconditionResult, ...], definitions: Mapping[str, Precondition]) -> list[Finding]:
+def _findings(results: tuple[Finding, ...], definitions: Mapping[str, Precondition]) -> list[Entry]:
     """Return the results that have not passed, each once. A newer agent may report a precondition that is not defined here."""
-    findings: dict[tuple[str, ...], Finding] = {}
+    findings: dict[tuple[str, ...], Entry] = {}
     for result in results:
-        if result.state == PreconditionState.PASSED:
+        if result.state == FindingState.PASSED:
             continue
         definition = definitions.get(result.name)
         is_critical = Severity.CRITICAL in (result.severity, None if definition is None else definition.in_doctor)
-        finding = Finding(
+        finding = Entry(
             topic=result.name if definition is None else definition.topic or result.name,
             sentence=f"group {result.group}: {result.problem}" if result.group else result.problem,
             remedy=result.remedy or "See docs/preconditions.md",
-            is_critical=is_critical and result.state == PreconditionState.FAILED,
+            is_critical=is_critical and result.state == FindingState.FAILED,
             name=result.name,
             state=result.state,
         )

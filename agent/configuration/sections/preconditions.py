@@ -7,7 +7,7 @@ from typing import Annotated
 from pydantic import Field
 
 from agent.configuration.section import Name, Section
-from agent.decision.preconditions import PreconditionResult
+from agent.decision.findings import Finding
 
 
 class Acceptance(Section):
@@ -24,7 +24,7 @@ class Acceptance(Section):
     why: Annotated[str, Field(max_length=500)] = ""
     """The reason, for the readers of the file."""
 
-    def covers(self, result: PreconditionResult) -> bool:
+    def covers(self, result: Finding) -> bool:
         return (
             self.name == result.name
             and (self.group in (None, result.group))

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from agent.decision.election.quorum import is_fresh
-from agent.decision.preconditions import PreconditionResult
+from agent.decision.findings import Finding
 from agent.decision.view import IntentKind, MemberView, View
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
@@ -16,7 +16,7 @@ TEST_WAIT_S = 12.0
 """How long a planned change of leader waits for the nodes to repeat their tests. It then relies on their last results."""
 
 
-def unfit_members(members: Mapping[str, MemberView], renew_s: float, now: Instant) -> Mapping[str, PreconditionResult]:
+def unfit_members(members: Mapping[str, MemberView], renew_s: float, now: Instant) -> Mapping[str, Finding]:
     """Return each member against which a reachable node reports a critical failure, with one such failure."""
     return {
         finding.member: finding

@@ -13,7 +13,7 @@ from actions.vip.options import CloudVipOptions, Mode
 from agent.configuration.model import Group
 from agent.configuration.routing import applies_in, site_of_node, vips_of
 from agent.decision.election.fitness import planned_change
-from agent.decision.preconditions import PreconditionState
+from agent.decision.findings import FindingState
 from agent.decision.severity import Severity
 from agent.preconditions.definition import Context, Observation, Scope, failed, passed, precondition, unknown
 from agent.routing.endpoint_builder import build_endpoints, local_leader
@@ -47,7 +47,7 @@ class _Route:
     async def test(self, candidate: Leader, now: Instant) -> None:
         self.last = await _observe(self.endpoint, candidate)
         self.tested_at = now
-        self.failing_since = (self.failing_since or now) if self.last.state is PreconditionState.FAILED else None
+        self.failing_since = (self.failing_since or now) if self.last.state is FindingState.FAILED else None
 
 
 def _has_routes(context: Context) -> bool:
@@ -80,7 +80,7 @@ async def routing_access(context: Context) -> AsyncIterator[Observation]:
     context.memory["change"] = change
     for route in routes:
         assert route.last is not None
-        is_general = route.last.state is PreconditionState.FAILED and _fails_on_the_leader(context, route.endpoint.name)
+        is_general = route.last.state is FindingState.FAILED and _fails_on_the_leader(context, route.endpoint.name)
         yield replace(route.last, severity=Severity.WARNING, member="") if is_general else route.last
 
 

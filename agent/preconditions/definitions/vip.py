@@ -17,7 +17,7 @@ from agent.configuration.model import Configuration
 from agent.configuration.routing import applies_in, site_of_node, vips_of
 from agent.configuration.sections.instances import Redis, Service
 from agent.decision.election.fitness import planned_change
-from agent.decision.preconditions import PreconditionState
+from agent.decision.findings import FindingState
 from agent.decision.severity import Severity
 from agent.preconditions.definition import DEFAULT_INTERVAL_S, Context, Observation, Scope, failed, passed, precondition, unknown
 from agent.toolkit.instant import Instant, observer_elapsed_s
@@ -68,7 +68,7 @@ async def vip_link(context: Context) -> AsyncIterator[Observation]:
             return
         observations = [_link_observation(context.node, *entry) for entry in links]
         last = _WorkingLinks(observations, {link for _, _, link in links if link is not None}, context.configuration, context.clock.now())
-    if all(observation.state is PreconditionState.PASSED for observation in last.observations):
+    if all(observation.state is FindingState.PASSED for observation in last.observations):
         context.memory["working"] = last
     for observation in last.observations:
         yield observation

@@ -13,7 +13,7 @@ import pytest
 import trustme
 
 from agent.configuration.loader import digest_of, parse
-from agent.decision.preconditions import PreconditionResult
+from agent.decision.findings import Finding
 from agent.preconditions import testing
 from agent.preconditions.definition import Context, Precondition, RunningAgent
 from agent.preconditions.definitions.agent_restart import configuration_loaded, configuration_valid, files_in_effect, state_directory
@@ -166,7 +166,7 @@ async def test_leader_restarts_with_unusable_secrets_and_keeps_its_api_closed_un
 
         async def has_findings(*subjects: str) -> bool:
             status = await group.status(group.others[0])
-            findings: tuple[PreconditionResult, ...] = () if status is None else status.findings
+            findings: tuple[Finding, ...] = () if status is None else status.findings
             own = [finding for finding in findings if (finding.node, finding.name) == (group.leader, "files_in_effect")]
             return sorted((finding.subject, finding.state) for finding in own) == [(subject, "failed") for subject in subjects]
 

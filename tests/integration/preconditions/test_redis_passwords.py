@@ -36,7 +36,7 @@ async def findings(server: RedisServer, logins: tuple[str, ...] = ("admin", "mon
     tester = testing.Tester(redis_saved_passwords, Context(parse(text, "quorate.yaml", {}), "a", SystemClock(), "main"))
     await tester.run(counts_at_once=True)
     assert not any(OLD in result.line or "pässword" in result.line for result in tester.results)
-    return {result.subject: result.severity if result.state == "failed" else result.state for result in tester.results if result.is_finding}
+    return {result.subject: result.severity if result.state == "failed" else result.state for result in tester.results if result.is_listed}
 
 
 async def test_a_password_that_is_only_in_memory_is_reported_until_it_is_saved(server: RedisServer) -> None:

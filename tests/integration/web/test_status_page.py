@@ -13,7 +13,7 @@ from dataclasses import replace
 import pytest
 
 from agent.coordination.history import HistoryReason, HistoryStep
-from agent.decision.preconditions import PreconditionResult
+from agent.decision.findings import Finding
 from agent.reporting.other_nodes import with_hosts
 from agent.reporting.status import GroupStatus, OtherNode, WritesStatus
 from agent.reporting.verdict import with_verdict
@@ -68,7 +68,7 @@ async def test_a_status_that_cannot_be_shown_is_reported_and_the_page_recovers(p
 
 
 async def test_each_failed_precondition_is_shown_with_its_remedy(page: Page, fake_agent: FakeAgent) -> None:
-    first = PreconditionResult("vip_link", "pg2", "failed", "critical", sentence="eth1 is down", remedy="Bring it up")
+    first = Finding("vip_link", "pg2", "failed", "critical", sentence="eth1 is down", remedy="Bring it up")
     second = replace(first, name="os_user", sentence="<b>x</b> is missing", consequence="it would fail", remedy="Create it")
     findings = (first, second, replace(first, state="accepted", sentence="it is accepted"))
     fake_agent.document = replace(document(), groups=(with_verdict(replace(group_status(), findings=findings), "pg1"),))

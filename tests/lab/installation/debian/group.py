@@ -68,4 +68,4 @@ def findings(hosts: DebianHosts, host: str) -> list[str]:
     if document.node != host:
         return [f"the agent of {host} does not answer"]
     results = (*document.preconditions, *(result for group in document.groups for result in group.findings))
-    return sorted({f"{result.name} is {result.state} on {result.node}: {result.sentence}" for result in results if result.is_finding})
+    return sorted({f"{result.name} is {result.state} on {result.node}: {result.sentence}" for result in results if result.is_listed})

@@ -8,9 +8,10 @@ from dataclasses import MISSING, fields
 import pytest
 
 from agent.coordination.heartbeat import Heartbeat, decode_heartbeat, encode_heartbeat
+from agent.decision.findings import Finding
 from agent.decision.lease import Position
 from agent.decision.operator.order import Divergence, NodeEpochState
-from agent.decision.preconditions import LoginAnswer, LoginFailure, PreconditionReport, PreconditionResult
+from agent.decision.preconditions import LoginAnswer, LoginFailure, PreconditionReport
 from agent.decision.view import (
     Branch,
     EndpointView,
@@ -33,7 +34,7 @@ MEMBER = MemberView(
     *(False, "error", "cause", 0, Inventory(("slot",)), LogicalSlots(("slot",)), True, 9, NodeEpochState(1, 2, ("pg1",)), "order"),
     *(Divergence("diverged"), 1.5, Storage(10, 11), RebuildProgress("copy"), "0.3.0"),
     PreconditionReport(
-        (PreconditionResult("vip_link", "pg1", "failed", "critical", member="pg1"),),
+        (Finding("vip_link", "pg1", "failed", "critical", member="pg1"),),
         *(False, "id", "own", (LoginAnswer("other", (LoginFailure("monitor login", "rejected"),)),)),
     ),
     ("192.0.2.11",),
@@ -56,7 +57,8 @@ STORED = b"""
 "may_rewind":true},"last_write_wall_s":1.5,"storage":{"data_bytes":10,"free_bytes":11,"reserve_bytes":0},"rebuild":{"phase":"copy",
 "done_bytes":0,"total_bytes":0},"outdated_data":"outdated","is_position_uncertain":true,
 "preconditions":{"findings":[{"name":"vip_link","node":"pg1","state":"failed","severity":"critical","group":"","subject":"","sentence":"",
-"consequence":"","remedy":"","since_wall_s":0.0,"member":"pg1"}],"has_vip_link":false,"tested_for":"id","login_request":"own",
+"consequence":"","remedy":"","since_wall_s":0.0,"member":"pg1","source":"precondition","is_pending":false}],
+"has_vip_link":false,"tested_for":"id","login_request":"own",
 "login_answers":[{"request":"other","failures":[{"purpose":"monitor login","sentence":"rejected","is_rejected":true}]}]},
 "addresses":["192.0.2.11"],"reads_recent_history":true,"is_stopping":true}
 """

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 from typing import cast
 
 from agent.configuration.model import Configuration
-from agent.decision.preconditions import PreconditionResult
+from agent.decision.findings import Finding
 from agent.decision.severity import Severity
 from agent.decision.view import Inventory, MemberView, View
 from agent.preconditions import testing
@@ -17,7 +17,7 @@ from agent.preconditions.definition import Context, Observation, RunningAgent, S
 from tests.unit.agent.reporting.samples import ManualClock, leading_view
 
 
-async def failures(configuration: Configuration, node: str, *modules: str) -> list[PreconditionResult]:
+async def failures(configuration: Configuration, node: str, *modules: str) -> list[Finding]:
     """Return the failures of the preconditions in these modules of definitions/, tested without an agent."""
     tests = (test for test in applicable(configuration, node, ManualClock()) if test[0].test.__module__.rpartition(".")[2] in modules)
     results = [result for test in tests for result in await testing.run_once(*test)]
@@ -36,7 +36,7 @@ def comparisons(engine: str, members: Mapping[str, MemberView] | None = None, se
     return [(result.name, result.sentence) for result in comparison_results(engine, members, sentinel) if result.state != "passed"]
 
 
-def comparison_results(engine: str, members: Mapping[str, MemberView] | None, sentinel: object = None) -> list[PreconditionResult]:
+def comparison_results(engine: str, members: Mapping[str, MemberView] | None, sentinel: object = None) -> list[Finding]:
     view: View = leading_view()
     view = view if members is None else replace(view, members=members)
     parts = SimpleNamespace(groups={"g": SimpleNamespace(view=view)}, sentinel_groups={} if sentinel is None else {"g": sentinel})

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from agent.configuration.loader import parse
-from agent.decision.preconditions import PreconditionResult
+from agent.decision.findings import Finding
 from agent.decision.severity import Severity
 from agent.preconditions import testing
 from agent.preconditions.catalogue import all_preconditions
@@ -49,9 +49,7 @@ async def test_a_failure_counts_once_it_has_lasted_and_dates_from_its_start() ->
     assert await rig.run(9, BROKEN) == [("eth1", "unknown")]
     await rig.run(11, BROKEN)
     assert rig.tester.results == (
-        PreconditionResult(
-            "port", "pg1", "failed", "critical", "main", "eth1", "it is down", "it would fail", "Repair it", began_wall_s, "pg1"
-        ),
+        Finding("port", "pg1", "failed", "critical", "main", "eth1", "it is down", "it would fail", "Repair it", began_wall_s, "pg1"),
     )
     assert not rig.tester.is_confirming
 
@@ -128,9 +126,9 @@ async def test_secrets_are_masked_before_a_result_is_published() -> None:
 
 
 def test_a_report_is_bounded_and_keeps_the_critical_failures() -> None:
-    warnings = [PreconditionResult(f"w{number}", "pg1", "failed", "warning") for number in range(MAX_PUBLISHED)]
-    left_out = [PreconditionResult("advice", "pg1", "failed", "info"), PreconditionResult("good", "pg1", "passed", "critical")]
-    critical = PreconditionResult("port", "pg1", "failed", "critical")
+    warnings = [Finding(f"w{number}", "pg1", "failed", "warning") for number in range(MAX_PUBLISHED)]
+    left_out = [Finding("advice", "pg1", "failed", "info"), Finding("good", "pg1", "passed", "critical")]
+    critical = Finding("port", "pg1", "failed", "critical")
     assert report_of([*left_out, *warnings, critical], "").findings == (critical, *warnings[:-1])
 
 
@@ -139,7 +137,7 @@ def test_a_report_is_bounded_and_keeps_the_critical_failures() -> None:
     [((), None), (("passed", "passed"), True), (("passed", "failed"), False), (("passed", "unknown"), None), (("accepted",), None)],
 )
 def test_a_link_counts_only_if_it_was_observed(states, has_link) -> None:
-    assert report_of([PreconditionResult("vip_link", "pg1", state, "critical") for state in states], "").has_vip_link is has_link
+    assert report_of([Finding("vip_link", "pg1", state, "critical") for state in states], "").has_vip_link is has_link
 
 
 def test_every_precondition_has_its_own_name_and_a_description() -> None:

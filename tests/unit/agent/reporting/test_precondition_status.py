@@ -5,7 +5,8 @@ from dataclasses import replace
 import pytest
 
 from agent.decision.event_kind import ConditionKind
-from agent.decision.preconditions import PreconditionReport, PreconditionResult
+from agent.decision.findings import Finding
+from agent.decision.preconditions import PreconditionReport
 from agent.jobs.drills.guards import GuardOptions, evaluate
 from agent.notifications.conditions import alert_conditions
 from agent.reporting.orders import PlanStatus
@@ -15,7 +16,7 @@ from agent.reporting.status import Level, Step
 from agent.reporting.verdict import with_verdict
 from tests.unit.agent.reporting.samples import NOW, document, group_status, leading_view
 
-FAILURE = PreconditionResult("port", "pg2", "failed", "critical", sentence="it is closed", consequence="it would fail", remedy="Open it")
+FAILURE = Finding("port", "pg2", "failed", "critical", sentence="it is closed", consequence="it would fail", remedy="Open it")
 
 
 def status_with(finding, age_s=0.0):

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from agent.configuration.loader import parse
-from agent.decision.preconditions import PreconditionResult
+from agent.decision.findings import Finding
 from agent.preconditions.definition import Context
 from agent.preconditions.definitions.advice import health
 from agent.preconditions.testing import run_once
@@ -110,10 +110,10 @@ async def test_failing_backup_is_found_although_the_first_node_is_not_in_the_gro
 
 
 def test_the_agents_results_are_listed_once_and_only_failures_count(quorate: Run, config: Path, fake_agent: FakeAgent) -> None:
-    slot = PreconditionResult("physical_slots", "pg1", "failed", "warning", "pg-main", "barman", "it is lost", "", "Keep it")
-    login = PreconditionResult("postgres_logins", "pg2", "failed", "critical", "pg-main", "pg1", "it fails", "", "Repair it")
-    unknown = PreconditionResult("of_a_newer_agent", "pg1", "unknown", "critical", sentence="it could not run")
-    accepted = PreconditionResult("os_user", "pg1", "accepted", "critical", sentence="it is missing")
+    slot = Finding("physical_slots", "pg1", "failed", "warning", "pg-main", "barman", "it is lost", "", "Keep it")
+    login = Finding("postgres_logins", "pg2", "failed", "critical", "pg-main", "pg1", "it fails", "", "Repair it")
+    unknown = Finding("of_a_newer_agent", "pg1", "unknown", "critical", sentence="it could not run")
+    accepted = Finding("os_user", "pg1", "accepted", "critical", sentence="it is missing")
     (group,) = fake_agent.document.groups
     fake_agent.document = replace(
         fake_agent.document,

@@ -6,7 +6,6 @@ the leader. A marker on the host's disk preserves that across agent restarts, an
 
 from __future__ import annotations
 
-import asyncio
 from dataclasses import dataclass
 from typing import ClassVar
 
@@ -20,6 +19,7 @@ from agent.simulation.postgres import Database
 from agent.simulation.replication import Replication
 from agent.simulation.service import POLL_S, PROMOTE_TIMEOUT_S, SimulatedService
 from agent.toolkit.instant import has_passed
+from agent.toolkit.polling import Polling
 from agent.watchdog.deadline import TargetKind
 
 
@@ -189,10 +189,7 @@ class LeaderOnlyAdapter(SimulatedService):
         if not database.is_running:
             database.state = ServiceState.STARTING
             self._host.begin_promotion(0, self._agent)
-        waited_s = 0.0
-        while database.promoting is not None and waited_s < PROMOTE_TIMEOUT_S:
-            await asyncio.sleep(POLL_S)
-            waited_s += POLL_S
+        await Polling(PROMOTE_TIMEOUT_S, POLL_S).until(lambda: database.promoting is None)
         if database.state is not ServiceState.PRIMARY:
             raise ActionError("it was started and does not run")
         self._is_ready = False

@@ -10,7 +10,6 @@ the position next to that file, with a short delay.
 
 from __future__ import annotations
 
-import asyncio
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import NamedTuple
@@ -23,6 +22,7 @@ from agent.simulation.clocks import UNIX_TIME_S
 from agent.simulation.postgres import Database
 from agent.simulation.replication import Replication
 from agent.simulation.service import POLL_S, SimulatedService
+from agent.toolkit.polling import Polling
 from agent.watchdog.deadline import TargetKind
 
 CATCH_UP_TIMEOUT_S = 1.5
@@ -335,11 +335,8 @@ class SimulatedRedisAdapter(SimulatedService):
         assert isinstance(server, RedisServer)
         server.is_paused = server.is_serving
         try:
-            deadline_s = self._cluster.now_s + CATCH_UP_TIMEOUT_S
-            while server.is_paused and not self._has_every_write(successor):
-                if self._cluster.now_s >= deadline_s:
-                    raise ActionError(f"{successor} did not receive the last writes")
-                await asyncio.sleep(POLL_S)
+            if not await Polling(CATCH_UP_TIMEOUT_S, POLL_S).until(lambda: not server.is_paused or self._has_every_write(successor)):
+                raise ActionError(f"{successor} did not receive the last writes")
             return await self.stop(guard)
         finally:
             server.is_paused = False
@@ -364,12 +361,8 @@ class SimulatedRedisAdapter(SimulatedService):
                 server.discard_data()
             await self.start(guard)
         await self.follow(leader, guard)
-        waited_s = 0.0
-        while not self._require_running().receiving:
-            await asyncio.sleep(POLL_S)
-            waited_s += POLL_S
-            if waited_s > FULL_SYNC_TIMEOUT_S:
-                raise ActionError(f"its link to {leader} does not come up")
+        if not await Polling(FULL_SYNC_TIMEOUT_S, POLL_S).until(lambda: self._require_running().receiving):
+            raise ActionError(f"its link to {leader} does not come up")
 
     async def _run_promotion(self, database: Database, timeline: int, guard: Guard) -> None:
         """Promote the server, which must have no upstream. The new role is recorded for the watchdog first."""

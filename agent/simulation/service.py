@@ -18,6 +18,7 @@ from agent.simulation.agent_process import AgentProcess
 from agent.simulation.host import Host
 from agent.simulation.postgres import SYSTEM_IDENTIFIER, Database
 from agent.simulation.replication import Replication
+from agent.toolkit.polling import Polling
 from agent.watchdog.deadline import TargetKind
 
 POLL_S = 0.05
@@ -115,11 +116,8 @@ class SimulatedService:
 
     async def _wait_while(self, condition: Callable[[], bool], timeout_s: float) -> None:
         """Wait until the condition is false. Raises ActionError on timeout."""
-        for _ in range(round(timeout_s / POLL_S)):
-            if not condition():
-                return
-            await asyncio.sleep(POLL_S)
-        raise ActionError(f"timed out after {timeout_s:g} s")
+        if not await Polling(timeout_s, POLL_S).until(lambda: not condition()):
+            raise ActionError(f"timed out after {timeout_s:g} s")
 
     def _maybe_fail(self, action: str) -> None:
         if self._cluster.rng.random() < self._cluster.action_failures:
@@ -167,11 +165,9 @@ class SimulatedService:
         await self._wait_while(lambda: database.is_running and database.stalled_since_s is not None, DISK_TIMEOUT_S)
         if database.is_frozen:
             await asyncio.sleep(STOP_TIMEOUT_S)
-        waited_s = 0.0
         is_clean = database.is_running and not database.is_frozen
-        while is_clean and waited_s < STOP_TIMEOUT_S and self._has_lagging_standby(database):
-            await asyncio.sleep(POLL_S)
-            waited_s += POLL_S
+        if is_clean:
+            await Polling(STOP_TIMEOUT_S, POLL_S).until(lambda: not self._has_lagging_standby(database))
         is_clean = is_clean and database.is_running and not self._has_lagging_standby(database)
         position = database.position
         if database.is_running and not database.is_frozen:
@@ -206,11 +202,8 @@ class SimulatedService:
         database.upstream = leader
         database.receiving = False
         async with guard.wait.scope():
-            for _ in range(round(FOLLOW_TIMEOUT_S / POLL_S)):
-                await asyncio.sleep(POLL_S)
-                if self._require_running().receiving:
-                    return
-        raise ActionError(f"no stream from {leader} within {FOLLOW_TIMEOUT_S:g} s")
+            if not await Polling(FOLLOW_TIMEOUT_S, POLL_S).until(lambda: self._require_running().receiving):
+                raise ActionError(f"no stream from {leader} within {FOLLOW_TIMEOUT_S:g} s")
 
     async def rejoin(self, leader: str, mode: RejoinMode, guard: Guard) -> None:
         if mode is RejoinMode.REWIND:

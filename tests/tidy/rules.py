@@ -30,6 +30,15 @@ SKIP_MODULE = "tests/plugins/left_out.py"
 CHOWN_FUNCTIONS = re.compile(r"(os|shutil)\.[fl]?chown")
 MAY_CHOWN = ("actions/ownership.py", "tests/servers/ownership.py")
 MAY_SLEEP = ("tests/polling.py", "tests/lab/")
+MAY_COUNT_SLEEPS = {
+    "actions/postgres/replication.py:is_done": "a number of samples of the WAL receiver is the evidence",
+    "actions/postgres/settings.py:has_replayed_all": "a number of samples of the startup process is the evidence",
+    "actions/redis/restic.py:_run_with_lock": "each attempt removes stale locks, however slow the repository is",
+    "agent/jobs/restart.py:_require_logins": "each attempt is a wait with a deadline of its own",
+    "agent/monitoring/availability/history.py:_tick_regularly": "it is a periodic loop",
+    "agent/web/server.py:close": "it counts iterations of the event loop",
+    "checks/cloudspace/api.py:get": "the server chooses the delay",
+}
 
 Rule = Callable[[Module], Iterator[str]]
 
@@ -114,6 +123,15 @@ def _has_nonzero_delay(call: ast.Call) -> bool:
     return bool(call.args) and isinstance(call.args[0], ast.Constant) and bool(call.args[0].value)
 
 
+def no_counted_waits(module: Module) -> Iterator[str]:
+    """A wait counts time, because slow attempts would multiply a limit on their number."""
+    for function in code.functions(module) if "sleep(" in module.text else ():
+        for loop in ast.walk(function):
+            is_counted = isinstance(loop, ast.For) and "range(" in ast.unparse(loop.iter) and "sleep(" in ast.unparse(loop)
+            if is_counted and f"{module.path}:{function.name}" not in MAY_COUNT_SLEEPS:
+                yield f"{module.location(loop)}: a wait counts iterations: use Polling (agent/toolkit/polling.py)"
+
+
 def no_silent_skips(module: Module) -> Iterator[str]:
     """Tests may be skipped only through tests/plugins/left_out.py, so that every skip is reported."""
     if module.path == SKIP_MODULE:
@@ -148,7 +166,7 @@ def no_packed_assignments(module: Module) -> Iterator[str]:
 
 EVERYWHERE: tuple[Rule, ...] = (no_packed_assignments, short_functions, module_docstring, no_swallowed_errors, no_direct_chown)
 """The rules for every Python file."""
-IN_PRODUCT: tuple[Rule, ...] = (short_modules, no_clocks)
+IN_PRODUCT: tuple[Rule, ...] = (short_modules, no_clocks, no_counted_waits)
 """The rules for the installed packages."""
 IN_TESTS: tuple[Rule, ...] = (no_fixed_sleeps, no_silent_skips)
 """The rules for tests/."""

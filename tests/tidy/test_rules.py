@@ -41,6 +41,7 @@ INVALID_EXAMPLES: tuple[tuple[Rule, str, str], ...] = (
     (rules.no_swallowed_errors, "agent/x.py", "try:\n    f()\nexcept Exception:\n    pass\n"),
     (rules.no_swallowed_errors, "agent/x.py", "try:\n    f()\nexcept:\n    ...\n"),
     (rules.no_swallowed_errors, "agent/x.py", "import contextlib\nwith contextlib.suppress(Exception):\n    f()\n"),
+    (rules.no_counted_waits, "agent/x.py", "async def f():\n    for _ in range(9):\n        await asyncio.sleep(1)\n"),
     (rules.no_packed_assignments, "agent/x.py", "a, b = 1, 2\n"),
     (rules.no_direct_chown, "agent/x.py", "import os\nos.chown('x', 1, 1)\n"),
     (rules.no_direct_chown, "tests/x.py", "from shutil import chown\nchown('x', 'y')\n"),

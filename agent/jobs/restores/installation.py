@@ -5,7 +5,6 @@ They change the group only as an operator would, with `pause`, `recover --restor
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import math
 from abc import abstractmethod
@@ -28,6 +27,7 @@ from agent.jobs.record import Placement, Step
 from agent.reporting.client_access import VERIFY_TIMEOUT_S
 from agent.reporting.group_status import has_primary
 from agent.toolkit.errors import CoordinationError
+from agent.toolkit.polling import Polling
 from agent.toolkit.time_text import format_time, parse_time
 
 MINUTE_S = 60.0
@@ -239,9 +239,10 @@ class GroupRestore(JobKind[P, R]):
     async def pause(self, context: JobContext[R]) -> None:
         await self.wait_for_group_state(context)
         # Wait, so that a node's brief absence does not discard the staged data.
-        while obstacle := self._refusal_reason(self._recovery_request(context.results)):
+        async for _ in Polling(None, POLL_S):
+            if not (obstacle := self._refusal_reason(self._recovery_request(context.results))):
+                break
             context.progress(f"waiting: {obstacle}")
-            await asyncio.sleep(POLL_S)
         if not self.record.paused:
             context.record(replace(context.results, has_paused=True))
             await context.save()
@@ -370,12 +371,13 @@ class GroupRestore(JobKind[P, R]):
         """
         await self.wait_for_group_state(context)
         failures = 0
-        while not is_done():
+        async for _ in Polling(None, POLL_S):
+            if is_done():
+                return
             request = build_request()
             order = await self._try_submit_order(context, request)
             if order is None:
                 self._report_rebuild(context)
-                await asyncio.sleep(POLL_S)
                 continue
             context.progress(f"running `{request.command_line(self.subject)}`")
             order = await self.host.groups.wait_for_order(self.subject, order, lambda: self._report_rebuild(context))

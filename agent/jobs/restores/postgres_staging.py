@@ -86,8 +86,8 @@ async def _wait_for_repository(stanza: Stanza, number: int, segment: str) -> Non
     The repository is listed directly, because the archiver reports no success while any other repository is down.
     """
     ready = stanza.instance.data_dir / "pg_wal" / "archive_status" / f"{segment}.ready"
-    while True:
-        await asyncio.sleep(LIST_INTERVAL_S)
+    await asyncio.sleep(LIST_INTERVAL_S)
+    async for _ in Polling(None, LIST_INTERVAL_S):
         if await in_thread(ready.exists):
             repository = await stanza.info(number)
             with contextlib.suppress(ActionError):

@@ -27,6 +27,7 @@ from agent.reporting.traffic_status import CONFIRM_TIMEOUT_S, SETTLE_S
 from agent.toolkit.errors import CoordinationError
 from agent.toolkit.instant import observer_elapsed_s
 from agent.toolkit.option_types import Duration
+from agent.toolkit.polling import Polling
 from agent.toolkit.units import format_duration, format_elapsed
 from agent.traffic.split import TrafficSplit
 
@@ -220,7 +221,7 @@ class Rollout(JobKind[RolloutParameters, RolloutResults]):
         baseline = (earlier_counts[-1] if earlier_counts else Counts()) if rules.percent == ALL_PERCENT else None
         observer = StepObserver(self._split, clock, rules, record, baseline)
         renewed_at = clock.now()
-        while True:
+        async for _ in Polling(None, POLL_S):
             keys = self._split.keys
             is_replaced = keys is not None and keys.shared.record is not None and keys.shared.record.serial > record.serial
             if is_replaced or observer_elapsed_s(renewed_at, clock.now()) >= HEARTBEAT_INTERVAL_S:
@@ -230,7 +231,6 @@ class Rollout(JobKind[RolloutParameters, RolloutResults]):
                     stored = self._require_own_record(context, keys)
                     await self._split.store.write(replace(stored, beat=stored.beat + 1), keys.index)
             yield record, await observer.view()
-            await asyncio.sleep(POLL_S)
 
     def _require_own_record(self, context: Context, keys: SplitKeys) -> TrafficRecord:
         """Return the stored traffic record if this rollout still controls the weights.
@@ -249,11 +249,12 @@ class Rollout(JobKind[RolloutParameters, RolloutResults]):
 
     async def _read(self, context: Context) -> SplitKeys:
         """Read the split's keys, retrying until the coordinator responds."""
-        while True:
+        async for _ in Polling(None, POLL_S):
             await context.ensure_owner()
             with contextlib.suppress(CoordinationError):
-                return await self._split.store.read()
-            await asyncio.sleep(POLL_S)
+                keys = await self._split.store.read()
+                break
+        return keys
 
     async def _write(self, context: Context, percent: int | None, *, is_final: bool = False) -> TrafficRecord:
         """Store weights that send `percent` of the traffic to the new side, and return the stored traffic record.
@@ -263,7 +264,7 @@ class Rollout(JobKind[RolloutParameters, RolloutResults]):
         """
         job = context.job
         results = context.results
-        while True:
+        async for _ in Polling(None, POLL_S):
             keys = await self._read(context)
             stored = self._require_own_record(context, keys)
             current_share = 0 if stored.is_provisional and stored.job != job.identity else stored.weights[results.new]
@@ -277,8 +278,8 @@ class Rollout(JobKind[RolloutParameters, RolloutResults]):
             record = TrafficRecord(stored.serial + 1, active, weights, job.identity, not is_final, rollouts=rollouts)
             with contextlib.suppress(CoordinationError):
                 if await self._split.store.write(record, keys.index):
-                    return record
-            await asyncio.sleep(POLL_S)
+                    break
+        return record
 
     async def _await_proxies(self, context: Context, record: TrafficRecord) -> str:
         """Wait for the proxies to confirm the weights in `record`.

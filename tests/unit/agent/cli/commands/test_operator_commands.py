@@ -3,7 +3,9 @@ from __future__ import annotations
 import asyncio
 import io
 import json
+import signal
 import sys
+import threading
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
@@ -109,6 +111,17 @@ def test_timeout_counts_elapsed_time_when_polls_are_slow(
     monkeypatch.setattr(polling, "asyncio", SimpleNamespace(**vars(asyncio) | {"sleep": poll}))
     assert quorate("pause", "pg-main", "--config", config).code == 3
     assert polls == [requests.POLL_S] * 3 + [0], "the last attempt follows without a pause"
+
+
+def test_ctrl_c_ends_the_wait(quorate: Run, config: Path, fake_agent: FakeAgent) -> None:
+    fake_agent.request_outcome = None
+    fake_agent.on_submit = lambda: signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGINT)
+    previous = signal.signal(signal.SIGINT, signal.default_int_handler)  # a background job ignores it
+    try:
+        result = quorate("switchover", "pg-main", "--config", config)
+    finally:
+        signal.signal(signal.SIGINT, previous)
+    assert (result.code, result.out) == (130, "")
 
 
 def test_no_wait_returns_once_the_request_is_recorded(quorate: Run, config: Path, fake_agent: FakeAgent) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import importlib
 from collections.abc import Mapping
 from functools import partial
 from typing import TYPE_CHECKING
@@ -122,7 +123,7 @@ class Groups:
         loop = build_sentinel_loop(parts.configuration, name, node, parts.clock, parts.audit, persistent_state, hooks_of(group), vips)
         reporter = SentinelReporter(name, node, parts.clock, parts.audit, parts.metrics, parts.coordinator)
         loop.on_verdict = reporter.on_verdict
-        loop.drill_note = reporter.drill_note = partial(parts.drill_note, name)
+        loop.drill_note = reporter.drill_note = lambda: parts.drill_note(name)
         return loop
 
     def _build_group(self, spec: GroupSpec) -> GroupLoop:
@@ -162,8 +163,10 @@ class Groups:
         )
         parts.failsafe_voters[spec.name] = FailsafeVoter(runtime_state, persistent_state, parts.clock)
         runtime_state.last_hook_run = persistent_state.state.told
+        if spec.sites is not None:
+            importlib.import_module("agent.reporting.site_watch")  # now, because the running control loop must not wait for it
         reporter = GroupReporter(parts.audit, parts.metrics, parts.clock, coordinator, parts.state_dir.last_seen(spec.name))
-        reporter.drill_note = partial(parts.drill_note, spec.name)
+        reporter.drill_note = lambda: parts.drill_note(spec.name)
         parts.watches[spec.name] = reporter.watch
         recorder = Recorder(self._decision_records, parts.clock)
         loop = GroupLoop(

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import structlog
 
+import actions.http_exchange  # noqa: F401 - proxies, DNS providers and remediations would otherwise import it on the event loop
 from agent.configuration.address import host_and_port
 from agent.configuration.engine_section import service_of
 from agent.configuration.loader import digest_of
@@ -79,7 +80,7 @@ class Subsystems:
         self._notifications = Notifications(parts, self._results, self._document)
         self._traffic = Traffic(TrafficContext(*shared_args, parts.directory))
         self.jobs = self._build_jobs()
-        parts.jobs_status = lambda: self.jobs.status
+        parts.drill_note = self.jobs.drill_note
         agent = RunningAgent(
             parts, self._scheduler, configuration_path, environment, lambda: self._history.save_error, self.jobs.backup_problem
         )

@@ -92,6 +92,9 @@ class Jobs:
         """Return the last known status of the backups, without any I/O."""
         return tuple(check.status for _, check in sorted(self._backup_checks.items()))
 
+    def drill_note(self, group: str) -> str:
+        return self.status.drill_note(group)
+
     def backup_problem(self, group: str) -> str | None:
         """Return the `member_problem` of the group's backup check, or None if it has not started."""
         check = self._backup_checks.get(group)

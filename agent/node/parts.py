@@ -17,7 +17,6 @@ from agent.group.fences.watchdog_client import WatchdogClient
 from agent.group.loop import GroupLoop
 from agent.reporting.events import EventLog
 from agent.reporting.group_watch import GroupWatch
-from agent.reporting.job_status import JobsStatus
 from agent.reporting.metrics import Metrics
 from agent.toolkit.clock import Clock
 
@@ -57,12 +56,9 @@ class Parts:
     sentinel_groups: dict[str, SentinelLoop] = field(default_factory=dict)
     """Groups that Sentinel fails over."""
     watches: dict[str, GroupWatch] = field(default_factory=dict)
-    jobs_status: Callable[[], JobsStatus] = JobsStatus
-    """Replaced once jobs are loaded, which is after the groups have started."""
+    drill_note: Callable[[str], str] = lambda _: ""
+    """Describes a group's open drill. It is replaced once jobs are loaded, which is after the groups have started."""
 
     @property
     def group_names(self) -> set[str]:
         return {*self.groups, *self.sentinel_groups}
-
-    def drill_note(self, group: str) -> str:
-        return self.jobs_status().drill_note(group)

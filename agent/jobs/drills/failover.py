@@ -28,6 +28,7 @@ from agent.jobs.record import Step
 from agent.reporting.client_access import routing_problem, writes_problem
 from agent.reporting.job_status import JobOutcome
 from agent.reporting.status import GroupStatus, Role
+from agent.toolkit.background_import import import_in_thread
 from agent.toolkit.errors import ConfigurationError, CoordinationError, CoordinationRefused
 from agent.toolkit.polling import Polling
 from agent.toolkit.threads import in_thread
@@ -179,6 +180,7 @@ class FailoverDrill(JobKind[Parameters, Results]):
 
     async def create_table(self, context: Context) -> None:
         """Create the client's table. Without `drills.client`, the client logs in as the monitoring role, which may not create tables."""
+        await import_in_thread("actions.workload.postgres")
         from actions.postgres.session import PostgresSession  # noqa: PLC0415 - only for this engine
         from actions.workload.postgres import create_table_for  # noqa: PLC0415 - only for this engine
         from agent.engines.postgres.settings import instance_and_upstreams  # noqa: PLC0415 - only for this engine

@@ -8,7 +8,6 @@ from agent.configuration.references.remediation_references import remediation_sp
 from agent.decision.severity import Severity
 from agent.monitoring.alertmanagers import fetch_open_alerts
 from agent.preconditions.definition import Context, Observation, Scope, failed, passed, precondition
-from agent.toolkit.background_import import import_in_thread
 from checks.base import Level
 from checks.default_level import DefaultLevelOptions
 
@@ -22,7 +21,6 @@ from checks.default_level import DefaultLevelOptions
 )
 async def alertmanager_access(context: Context) -> AsyncIterator[Observation]:
     """Each Alertmanager answers the query that precedes a remediation's step."""
-    await import_in_thread("actions.http_exchange")
     configuration = context.configuration
     _, failures = await fetch_open_alerts(configuration.alerts, (spec.matchers for spec in remediation_specs(configuration)))
     for url in configuration.alerts.alertmanagers:

@@ -17,7 +17,6 @@ from agent.decision.findings import FindingState
 from agent.decision.severity import Severity
 from agent.preconditions.definition import Context, Observation, Scope, failed, passed, precondition, unknown
 from agent.routing.endpoint_builder import build_endpoints, local_leader
-from agent.toolkit.background_import import import_in_thread
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
 INTERVAL_S = 40.0
@@ -70,7 +69,6 @@ def _has_routes(context: Context) -> bool:
 )
 async def routing_access(context: Context) -> AsyncIterator[Observation]:
     """Each member could update every DNS record, proxy and floating address."""
-    await import_in_thread("actions.http_exchange")
     routes = await context.once_in_thread(_build_routes)
     change = "" if context.view is None else planned_change(context.view)
     is_new_change = change not in ("", context.memory.get("change"))

@@ -10,6 +10,7 @@ from dataclasses import dataclass, fields, replace
 from functools import lru_cache
 
 from agent.coordination.values import DECODE_CACHE_SIZE
+from agent.decision.findings import Source, caution_of, fault
 from agent.decision.lease import member_key
 from agent.decision.transaction import Operation, Verb
 from agent.decision.view import MemberView, VipView
@@ -20,7 +21,6 @@ _STORED_NAMES = {
     "endpoints": "signposts",
     "sightings": "witnessed",
     "shared_settings": "shared",
-    "warning": "caution",
     "write_refusal": "refuses_writes",
     "unknown_replicas": "strangers",
     "replication_name": "streams_as",
@@ -62,6 +62,8 @@ class _Extras:
     standing: tuple[str, ...] = ()
     routes: tuple[_StoredVip, ...] = ()
     host: str = ""
+    caution: str = ""
+    """The member's findings, as agents up to 0.4.0 write and read them."""
 
 
 def heartbeat_operation(group: str, heartbeat: Heartbeat) -> Operation:
@@ -72,7 +74,7 @@ def heartbeat_operation(group: str, heartbeat: Heartbeat) -> Operation:
 def encode_heartbeat(heartbeat: Heartbeat) -> bytes:
     member = heartbeat.member
     vips = tuple(_StoredVip(vip.name, vip.present, vip.conflicting_mac, vip.sentence) for vip in member.vips)
-    extras = _Extras(heartbeat.beat, heartbeat.armed_fences, vips, heartbeat.host)
+    extras = _Extras(heartbeat.beat, heartbeat.armed_fences, vips, heartbeat.host, caution_of(member.findings))
     stored = {field.name: item for field in fields(extras) if (item := getattr(extras, field.name)) != field.default}
     stored |= {key: item for field, key in _PUBLISHED if (item := getattr(member, field.name)) != field.default}
     return dumps(stored)
@@ -88,6 +90,8 @@ def decode_heartbeat(node: str, value: bytes) -> Heartbeat | None:
         member = from_json(MemberView, {"name": node, "heartbeat_at": _UNKNOWN_TIME, **published})
     except CodecError:
         return None
+    if extras.caution and not member.findings:
+        member = replace(member, findings=(fault(Source.SERVER, "warning", extras.caution),))
     if extras.routes:
         member = replace(member, vips=tuple(VipView(vip.name, vip.present, vip.rival, sentence=vip.sentence) for vip in extras.routes))
     return Heartbeat(extras.beat, member, extras.standing, extras.host)

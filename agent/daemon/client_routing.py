@@ -85,7 +85,7 @@ class ClientRouting:
         for name, loop in parts.groups.items():
             loop.context.endpoints = await build(name, loop.context.runtime_state.set_endpoints)
             if loop.context.endpoints is not None:
-                loop.context.runtime_state.endpoint_problem = loop.context.endpoints.lasting_problem
+                loop.context.runtime_state.route_faults = loop.context.endpoints.faults
             loop.wake()
         for name, sentinel in parts.sentinel_groups.items():
             sentinel.follower.endpoints = await build(name, sentinel.set_endpoints)

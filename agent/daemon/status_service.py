@@ -33,7 +33,6 @@ from agent.reporting.explanation import Explanation, build_explanation
 from agent.reporting.group_status import build_group_status, reason_statuses, sync_wait_status
 from agent.reporting.group_watch import GroupWatch
 from agent.reporting.other_nodes import with_hosts
-from agent.reporting.precondition_status import with_findings
 from agent.reporting.state_report import state_report
 from agent.reporting.status import (
     CoordinationStatus,
@@ -162,7 +161,7 @@ class StatusService:
     def _group(self, name: str, now: Instant) -> GroupStatus | None:
         results = self._preconditions.compare(name)
         if name in self._parts.sentinel_groups:
-            return with_verdict(with_findings(self._parts.sentinel_groups[name].status(), results, None, now), self._parts.node)
+            return self._parts.sentinel_groups[name].status(results)
         loop = self._parts.groups[name]
         if loop.view is None or loop.decision is None:
             return None
@@ -177,7 +176,7 @@ class StatusService:
         sync_wait = sync_wait_status(decision.sync_wait, now)
         restart = loop.context.runtime_state.restart_reason
         full_status = replace(status, members=members, blockers=blockers, reasons=reasons, sync_wait=sync_wait, restart_wanted=restart)
-        full_status = with_findings(full_status, results, view_for_display(view, now), now)
+        full_status = replace(full_status, findings=(*results, *status.findings))
         watch = self._parts.watches.setdefault(name, GroupWatch())
         watch.observe(view, decision.sync_wait, now, self._parts.clock.wall_s())
         return complete_status(

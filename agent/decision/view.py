@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 
 from agent.decision.command import Command, HookRole
+from agent.decision.findings import WRONG_ROUTE, Finding, Source, fault
 from agent.decision.group import FenceLayer, GroupSpec
 from agent.decision.lease import HeldLease, LeaseRecord, ObservedLease, Position, Receipt
 from agent.decision.operator.order import Divergence, NodeEpochState, OpenOrder, OrderKind
@@ -230,8 +231,8 @@ class ServiceView:
     """Whether it is a delayed standby. It then streams from a new leader only after replaying all the WAL that it has."""
     restart_reason: str = ""
     """Why this standby must be restarted, or empty if it need not be."""
-    warning: str = ""
-    """A problem that an operator should check but that is no reason for a failover, or empty."""
+    findings: tuple[Finding, ...] = ()
+    """The problems that an operator should check, but that are no reason for a failover."""
     unknown_replicas: tuple[str, ...] = ()
     """The replication clients that are not members of the group, whatever names they use."""
     replication_name: str = ""
@@ -343,10 +344,11 @@ class EndpointView:
     sentence: str = ""
     """The current problem or, with `here`, a warning."""
 
-    def describe_problem(self, leader: str) -> str:
-        """Return the message for a route that is not `here`."""
+    def as_fault(self, leader: str) -> Finding:
+        """Return the finding for a route that is not `here`."""
         verb = "is not known to send" if self.here is None else "does not send"
-        return f"{self.name} {verb} clients to {leader}{self.sentence and f' ({self.sentence})'}"
+        sentence = f"{self.name} {verb} clients to {leader}{self.sentence and f' ({self.sentence})'}"
+        return fault(Source.ROUTE, WRONG_ROUTE, sentence, self.name, leader)
 
 
 @dataclass(frozen=True, slots=True)
@@ -458,8 +460,8 @@ class MemberView:
     """The highest epoch that it has ever seen in this store."""
     highest_sequence: int = 0
     """The highest sequence number that it has seen in that epoch."""
-    warning: str = ""
-    """A problem there that an operator should check but that does not affect its eligibility, or empty."""
+    findings: tuple[Finding, ...] = ()
+    """What is wrong with its server and its routes. Reported only; no rule reads it."""
     write_refusal: str = ""
     """Why its running primary rejects writes, or empty if it accepts them."""
     unknown_replicas: tuple[str, ...] = ()

@@ -45,6 +45,15 @@ class SupportsReplicaNames(Protocol):
 
 
 @runtime_checkable
+class HasUpkeep(Protocol):
+    """Optional: a service that is examined and maintained in the background."""
+
+    def start_upkeep(self) -> None:
+        """Start the loops, which work from the last `read` and run until `close`."""
+        ...
+
+
+@runtime_checkable
 class ServesReads(Protocol):
     """A service whose standbys accept clients."""
 

@@ -20,7 +20,7 @@ VOLATILE_FIELDS = frozenset(
         *("polled_at", "heartbeat_at", "position", "leader_wrote_to", "highest_epoch", "highest_sequence", "epoch_state"),
         *("replicas", "sightings", "replay_lag_bytes", "last_write_wall_s", "storage", "rebuild"),
         # These are reports, which can differ at every poll.
-        *("sentence", "warning", "error", "last_error", "write_refusal", "archive_gap"),
+        *("sentence", "findings", "error", "last_error", "write_refusal", "archive_gap"),
         *("inventory", "endpoints", "unknown_replicas", "addresses"),
     }
 )

@@ -28,7 +28,7 @@ from agent.decision.memory import Memory
 from agent.decision.operator import order_rules
 from agent.decision.preconditions import PreconditionReport
 from agent.decision.view import FenceView, Observation, ServiceState, View, VipView
-from agent.engines.contract import HasCrashIndicator, KeepsConnections, LeaderProbe, Service, SupportsReplicaNames
+from agent.engines.contract import HasCrashIndicator, HasUpkeep, KeepsConnections, LeaderProbe, Service, SupportsReplicaNames
 from agent.engines.rules import ENGINES, decide
 from agent.group import standby_site
 from agent.group.changes import decision_inputs, is_renewal
@@ -129,6 +129,8 @@ class GroupLoop:
         if self.context.vips is not None:
             loops.append(self._vips_loop)
         self._tasks += [self._spawn(loop()) for loop in loops]
+        if isinstance(self.context.service, HasUpkeep):
+            self.context.service.start_upkeep()
 
     def _spawn(self, loop: Coroutine[None, None, None]) -> asyncio.Task[None]:
         return asyncio.create_task(loop, name=f"{self._runtime_state.group.name} {getattr(loop, '__name__', '')}")

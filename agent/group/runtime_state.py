@@ -17,6 +17,7 @@ from agent.decision import failsafe
 from agent.decision.command import Command, IntentOutcome, RunHooks
 from agent.decision.election.quorum import FRESH_PERIODS, is_fresh
 from agent.decision.election.veto import primaries_to_watch
+from agent.decision.findings import STARTING, Finding
 from agent.decision.group import FenceLayer, GroupSpec
 from agent.decision.high_water_mark import INITIAL_MARK, HighWaterMark
 from agent.decision.lease import HeldLease, LeaseRecord, LeaseState, Position, reconcile
@@ -128,8 +129,8 @@ class GroupRuntimeState:
     shutdown_since: Instant | None = None
     vips: tuple[VipView, ...] = ()
     endpoints: tuple[EndpointView, ...] = ()
-    endpoint_problem: Callable[[], str] = str
-    """Returns the lasting problem of a DNS record or proxy, which degrades the group."""
+    route_faults: Callable[[], tuple[Finding, ...]] = tuple
+    """Returns the lasting problems of DNS records and proxies, which degrade the group."""
     last_hook_run: LastHookRun | None = None
     preconditions: PreconditionReport | None = None
     addresses: tuple[str, ...] = ()
@@ -523,7 +524,7 @@ class GroupRuntimeState:
             inventory=for_heartbeat(service.inventory, others),
             reads_recent_history=True,
             is_position_uncertain=service.is_reloaded and not service.is_position_final,
-            warning=". ".join(filter(None, (self.endpoint_problem(), service.warning))),
+            findings=(*self.route_faults(), *service.findings, *([STARTING] if self.is_agent_starting else [])),
         )
 
     def _unknown_replicas(self, now: Instant) -> tuple[str, ...]:

@@ -18,8 +18,8 @@ from agent.jobs.restart_rules import unshared_changes
 from agent.reporting.group_status import is_streaming
 from agent.reporting.inventories import REPORT_PERIODS, inventories
 from agent.reporting.status import GroupStatus
-from agent.toolkit.background_poller import POLL_INTERVAL_S
 from agent.toolkit.polling import Polling
+from agent.toolkit.restarting import UPKEEP_INTERVAL_S
 from agent.toolkit.units import format_elapsed
 
 POLL_S = 0.1
@@ -28,7 +28,7 @@ WAIT_TIMEOUT_S = 600.0
 STEP_TIMEOUT_S = WAIT_TIMEOUT_S + 10
 AGENT_WAIT_S = 60.0
 START_FAILURE_S = 10.0
-COMPARE_TIMEOUT_S = POLL_INTERVAL_S + 5
+COMPARE_TIMEOUT_S = UPKEEP_INTERVAL_S + 5
 """How long the members may take to report a change to their settings."""
 MAX_LISTED = 8
 CHANGES_KEY = "runtime_changes"

@@ -6,25 +6,31 @@ While a condition is unknown (None), neither its start nor its resolution is rep
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 
+from agent.decision.blocker import Blocker
 from agent.decision.event_kind import ConditionKind, EventKind
+from agent.decision.findings import Finding
 from agent.decision.severity import Severity
 from agent.notifications.notices import Notice, Stage
 from agent.policies.remediation import Verdict as Outcome
 from agent.reporting.backup_status import backup_check_name
 from agent.reporting.check_verdicts import backup_verdict, check_problems, gate_verdict, unreported_verdict
 from agent.reporting.events import Event
+from agent.reporting.findings import alike, as_one
 from agent.reporting.status import GroupStatus, Level, StatusDocument, Step, Verdict
 from agent.reporting.traffic_verdict import outage_verdict, traffic_verdict
+from agent.reporting.verdict import step_for
 from agent.toolkit.units import format_elapsed
 from checks.base import Status
 
 STATE_EVENTS = frozenset({EventKind.CHECK_CHANGED, EventKind.GATE_CHANGED, EventKind.PRECONDITION_CHANGED})
 """Events that are not notified, because the state that they change is polled instead."""
 LEVELS = {Severity.CRITICAL: Level.BAD, Severity.WARNING: Level.FAIR, Severity.INFO: Level.GOOD}
+MAX_PENDING_S = 60.0
+"""A finding that stays unknown for this long after a failure puts its group at risk."""
 NO_STEP = Step()
 NO_LABELS: Mapping[str, Mapping[str, str]] = {}
 OUTAGES = (ConditionKind.NO_WRITES, ConditionKind.SITE_LOST, ConditionKind.TRAFFIC_OUTAGE)
@@ -50,6 +56,10 @@ class AlertCondition:
     labels: Mapping[str, str] = field(default_factory=dict, hash=False)
     has_verdict: bool = True
     """False for a check that is unknown, as a failing one is for a few runs after a restart."""
+    finding: str = ""
+    """The key of one finding of a group at risk. The condition without one stands for the group as a whole."""
+    is_complete: bool = False
+    """Whether every node of a group at risk has reported its tests, so that a finding which is not listed has passed."""
 
     @property
     def is_urgent(self) -> bool:
@@ -74,10 +84,13 @@ class AlertCondition:
     @property
     def key(self) -> str:
         """The condition's ID, which is the same on every node."""
-        return f"{self.event.value}/{self.subject}"
+        return "/".join(filter(None, (self.event.value, self.subject, self.finding)))
 
     def notice(self, stage: Stage, wall_s: float, duration_s: float) -> Notice:
         """Return the notice for this condition at the given stage."""
+        if stage is Stage.OVER and self.finding:  # a receiver would take `over` for the end of the group's problem
+            sentence = f"{self.subject}: [{self.finding}] is resolved after {format_elapsed(duration_s)}, but the group is still at risk"
+            return replace(self.notice(Stage.LASTS, wall_s, 0.0), sentence=sentence)
         if stage is Stage.OVER:
             duration_text = f"{format_elapsed(duration_s)}{' of downtime' if self.event is ConditionKind.NO_WRITES else ''}"
             sentence = f"{self.resolved_text} after {duration_text}"
@@ -86,7 +99,13 @@ class AlertCondition:
         if stage is Stage.LASTS:
             reminder = " (reminder)" if self.for_s and self.is_urgent else f" (reminder, unresolved for {format_elapsed(duration_s)})"
         details = (f"{self.sentence}{reminder}", wall_s - duration_s, self.why, self.step.words, self.step.command)
-        return Notice(self.event.value, self.subject, stage, self.level, *details, self.labels)
+        return Notice(self.event.value, self.subject, stage, self.level, *details, self.labels, self.finding)
+
+
+def whole_of(key: str) -> str:
+    """Return the key of the group's condition if this is the key of one of its findings, and otherwise the key itself."""
+    parts = key.split("/")
+    return "/".join(parts[:2]) if parts[0] == ConditionKind.AT_RISK else key
 
 
 def reaches(level: Level, lowest: Severity) -> bool:
@@ -98,7 +117,7 @@ def alert_conditions(
     document: StatusDocument, check_nodes: Mapping[str, frozenset[str]], check_labels: Mapping[str, Mapping[str, str]] = NO_LABELS
 ) -> tuple[AlertCondition, ...]:
     """Return every condition that can be notified. `check_nodes` has the nodes that run each check."""
-    groups = (condition for group in document.groups for condition in _group_conditions(group, document.wall_s))
+    groups = (condition for group in document.groups for condition in _group_conditions(group, document.node, document.wall_s))
     checks = _check_conditions(document, check_nodes)
     return (
         *groups,
@@ -109,7 +128,7 @@ def alert_conditions(
     )
 
 
-def _group_conditions(group: GroupStatus, wall_s: float) -> Iterator[AlertCondition]:
+def _group_conditions(group: GroupStatus, node: str, wall_s: float) -> Iterator[AlertCondition]:
     verdict = group.verdict
     writes = group.writes
     if verdict is None or writes is None:
@@ -127,9 +146,32 @@ def _group_conditions(group: GroupStatus, wall_s: float) -> Iterator[AlertCondit
             ConditionKind.SITE_LOST, group.name, False if writes.taken else None, f"{group.name} {serves}{on_node} in site {site}"
         )
     yield AlertCondition(ConditionKind.NO_WRITES, group.name, has_outage, f"{group.name} {serves} again{on_node}", *details, writes.for_s)
-    is_at_risk = None if verdict.level is Level.BAD else verdict.level is not Level.GOOD
-    age_s = max([0.0, *(wall_s - finding.since_wall_s for finding in group.findings if finding.defeats_failover)])
-    yield AlertCondition(ConditionKind.AT_RISK, group.name, is_at_risk, f"{group.name} is healthy again", *details, age_s)
+    age_s = _age_s((finding for finding in group.findings if finding.degrades), wall_s)
+    at_risk = AlertCondition(
+        ConditionKind.AT_RISK, group.name, verdict.level is not Level.GOOD, f"{group.name} is healthy again", *details, age_s
+    )
+    pending = [finding for finding in group.findings if finding.is_pending]
+    if verdict.level is Level.BAD:
+        yield replace(at_risk, is_failing=None)
+    elif verdict.level is Level.UNKNOWN and writes.taken and _age_s(pending, wall_s) < MAX_PENDING_S:
+        yield replace(at_risk, is_failing=None, sentence="")
+    elif verdict.level is Level.FAIR and Blocker.BLIND not in group.blockers:
+        yield replace(at_risk, is_complete=not pending and all(member.is_reachable for member in group.members))
+        yield from _finding_conditions(at_risk, group, node, wall_s)
+    else:
+        yield at_risk
+
+
+def _finding_conditions(at_risk: AlertCondition, group: GroupStatus, node: str, wall_s: float) -> Iterator[AlertCondition]:
+    """Yield a condition for each critical finding. The most urgent one has the words of the verdict."""
+    for rank, findings in enumerate(alike(finding for finding in group.findings if finding.degrades)):
+        shown = as_one(findings)
+        condition = at_risk if rank == 0 else replace(at_risk, why=shown.problem, step=step_for(shown, group, node))
+        yield from (replace(condition, finding=finding.key, for_s=_age_s((finding,), wall_s)) for finding in findings)
+
+
+def _age_s(findings: Iterable[Finding], wall_s: float) -> float:
+    return max([0.0, *(wall_s - finding.since_wall_s for finding in findings if finding.since_wall_s)])
 
 
 def _check_conditions(document: StatusDocument, check_nodes: Mapping[str, frozenset[str]]) -> Iterator[AlertCondition]:
@@ -176,11 +218,14 @@ def unknown_backup_conditions(document: StatusDocument, groups: Iterable[str]) -
         yield AlertCondition(ConditionKind.CHECK, backup_check_name(group), None, "")
 
 
-def withdrawn_conditions(notified: Iterable[str], selected: Collection[str]) -> Iterator[AlertCondition]:
-    """Yield a resolved condition for each notified check that was removed, or that the channel no longer selects. Both hold keys."""
-    for key in notified:
+def withdrawn_conditions(notified: Iterable[str], selected: Mapping[str, AlertCondition]) -> Iterator[AlertCondition]:
+    """Yield a condition for each notified key that is gone: a group's finding, or a check that was removed or is no longer selected."""
+    for key in (key for key in notified if key not in selected):
         event, _, subject = key.partition("/")
-        if event == ConditionKind.CHECK and key not in selected:
+        if (whole := selected.get(whole_of(key))) is not None:
+            gone = replace(whole, finding=key.removeprefix(f"{whole.key}/"), is_failing=False)
+            yield gone if whole.is_complete else replace(gone, is_failing=None, sentence="")
+        elif event == ConditionKind.CHECK:
             yield AlertCondition(ConditionKind.CHECK, subject, False, f"{subject} may still be failing, but was removed from this channel")  # noqa: FBT003
 
 

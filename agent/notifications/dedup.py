@@ -14,8 +14,9 @@ from dataclasses import dataclass, replace
 
 from agent.coordination.coordinator import Snapshot
 from agent.coordination.values import decode, encode
+from agent.decision.event_kind import ConditionKind
 from agent.decision.transaction import Operation, Verb
-from agent.notifications.conditions import AlertCondition
+from agent.notifications.conditions import AlertCondition, whole_of
 from agent.notifications.notices import Message, Notice, Stage
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
@@ -189,13 +190,13 @@ def update_observations(
 ) -> dict[str, ObservedCondition]:
     """Return this node's observations of the alert conditions, updated with the latest poll.
 
-    A condition whose state is currently unknown keeps its previous observation.
+    A condition whose state is currently unknown keeps its previous observation, except that a group must be seen to stay healthy.
     """
     observations: dict[str, ObservedCondition] = {}
     for condition in conditions:
         last = previous.get(condition.key)
         if condition.is_failing is None:
-            if last is not None:
+            if last is not None and (last.is_failing or condition.event is not ConditionKind.AT_RISK):
                 observations[condition.key] = last
         else:
             observation = (
@@ -224,8 +225,8 @@ def restart_observations(
 
 def due_notices(timing: ChannelTiming, inputs: NotifierInput, events: tuple[PendingEvent, ...]) -> DueNotices | None:
     """Return all notices that are due now, to be sent as one message, or None if nothing is due yet."""
-    candidates = filter(None, (_update_for(timing, inputs, key) for key in inputs.conditions))
-    updates = sorted(candidates, key=lambda update: not update.notice.is_urgent)
+    inputs = replace(inputs, notified={key: entry for key, entry in inputs.notified.items() if whole_of(key) in inputs.notified})
+    updates = sorted(_updates(timing, inputs), key=lambda update: not update.notice.is_urgent)
     free_slots = max(0, MAX_NOTIFIED - len(inputs.notified))
     follow_ups = [update for update in updates if update.key in inputs.notified]
     first_notices = [update for update in updates if update.key not in inputs.notified]
@@ -240,7 +241,11 @@ def due_notices(timing: ChannelTiming, inputs: NotifierInput, events: tuple[Pend
         notified.pop(update.key, None)
         if update.notified is not None:
             notified[update.key] = update.notified
-    return DueNotices((*(event.notice for event in events), *(update.notice for update in updates)), notified)
+    notified = {key: problem for key, problem in notified.items() if whole_of(key) in notified}
+    notices: dict[tuple[str, ...], Notice] = {}
+    for update in updates:  # a group and its first finding have the same words, and so has one finding on several nodes
+        notices.setdefault((whole_of(update.key), update.notice.sentence, update.notice.why), update.notice)
+    return DueNotices((*(event.notice for event in events), *notices.values()), notified)
 
 
 @dataclass(frozen=True, slots=True)
@@ -254,6 +259,21 @@ class _Update:
     notice: Notice
     notified: NotifiedProblem | None
     is_due: bool
+
+
+def _updates(timing: ChannelTiming, inputs: NotifierInput) -> Iterable[_Update]:
+    """Return the possible notices. A finding is notified only while its group is, and repeated only in the group's reminder."""
+    updates: dict[str, _Update] = {}
+    for key, condition in inputs.conditions.items():
+        whole = updates.get(whole_of(key))
+        if condition.finding and whole is None and whole_of(key) not in inputs.notified:
+            continue
+        if whole is not None and whole.notice.stage is Stage.LASTS and condition.is_failing and key in inputs.notified:
+            notice = replace(condition.notice(Stage.LASTS, whole.notice.wall_s, 0.0), sentence=whole.notice.sentence)
+            updates[key] = _Update(key, notice, inputs.notified[key][0], is_due=False)
+        elif (update := _update_for(timing, inputs, key)) is not None:
+            updates[key] = update
+    return updates.values()
 
 
 def _update_for(timing: ChannelTiming, inputs: NotifierInput, key: str) -> _Update | None:
@@ -281,9 +301,10 @@ def _update_for(timing: ChannelTiming, inputs: NotifierInput, key: str) -> _Upda
     failing_s = max(0.0, inputs.wall_s - problem.began_wall_s)
     if not observation.is_failing:
         notice = condition.notice(Stage.OVER, inputs.wall_s, max(0.0, failing_s - duration_s))
-        return _Update(key, notice, None, duration_s >= timing.after_s) if duration_s >= timing.after_s / 2 else None
+        delay_s = timing.after_s * (NON_URGENT_DELAY_FACTOR if condition.finding else 1)  # the rest of the group may recover too
+        return _Update(key, notice, None, duration_s >= delay_s) if duration_s >= timing.after_s / 2 else None
     is_worse = is_down_long_enough and not problem.was_down
-    if not is_worse and observer_elapsed_s(notified_at, inputs.now) < timing.repeat_s:
+    if condition.finding or (not is_worse and observer_elapsed_s(notified_at, inputs.now) < timing.repeat_s):
         return None
     reminded = replace(problem, by=inputs.node, times=problem.times + 1, was_down=problem.was_down or condition.is_down)
     return _Update(key, condition.notice(Stage.BEGAN if is_worse else Stage.LASTS, inputs.wall_s, failing_s), reminded, is_due=True)

@@ -50,6 +50,8 @@ class Notice:
     command: str = ""
     labels: Mapping[str, str] = field(default_factory=dict)
     """Those of a check."""
+    finding: str = ""
+    """The key of a finding, if the notice is about one of several that put a group at risk."""
 
     @property
     def line(self) -> str:
@@ -113,8 +115,9 @@ def merge_messages(messages: tuple[Message, ...]) -> Message:
         return newest
     latest: dict[tuple[str, ...], Notice] = {}
     for number, notice in enumerate(notice for message in messages for notice in message.notices):
-        unique_suffix = (str(number),) if notice.stage is Stage.HAPPENED else ()
-        latest[notice.event, notice.subject, *unique_suffix] = notice
+        if notice.stage is Stage.OVER:  # which ends the findings of its group too
+            latest = {key: earlier for key, earlier in latest.items() if key[:2] != (notice.event, notice.subject)}
+        latest[notice.event, notice.subject, str(number) if notice.stage is Stage.HAPPENED else notice.finding] = notice
     more = sum(message.more for message in messages)
     return build_message(newest.identity, newest.node, messages[0].wall_s, newest.link, latest.values(), more)
 

@@ -131,6 +131,9 @@ class Observation:
     remedy: str | None = None
     group: str = ""
     """The group that it concerns, if the test does not run for one group."""
+    node: str = ""
+    """The node that it concerns, if `doctor` runs the test for all of them."""
+    is_testable: bool = True
 
 
 def passed(subject: str = "") -> Observation:
@@ -142,6 +145,11 @@ def unknown(subject: str, sentence: str) -> Observation:
     return Observation(FindingState.UNKNOWN, subject, sentence)
 
 
+def untestable(subject: str, sentence: str) -> Observation:
+    """The result can be unknown for ever in a working setup, so the group does not wait for a pass after an earlier failure."""
+    return Observation(FindingState.UNKNOWN, subject, sentence, is_testable=False)
+
+
 def failed(
     subject: str,
     sentence: str,
@@ -151,9 +159,10 @@ def failed(
     consequence: str | None = None,
     remedy: str | None = None,
     group: str = "",
+    node: str = "",
 ) -> Observation:
     """The precondition does not hold. `sentence` is shown on every node, so it names the node that it is about."""
-    return Observation(FindingState.FAILED, subject, sentence, member, severity, consequence, remedy, group)
+    return Observation(FindingState.FAILED, subject, sentence, member, severity, consequence, remedy, group, node)
 
 
 Test = Callable[[Context], AsyncIterator[Observation] | Iterator[Observation]]

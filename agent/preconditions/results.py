@@ -37,12 +37,13 @@ class ResultTracker:
             if (latest[subject].state is not FindingState.PASSED if subject in latest else has_not_run)
         }
         previous = {result.subject: result for result in self.results}
+        unresolved = {result.subject for result in self.results if result.degrades or result.is_pending}
         self.is_confirming = False
         results = []
         for subject, observation in latest.items():
             result = Finding(
                 self.precondition.name,
-                self.context.node,
+                observation.node or self.context.node,
                 observation.state.value,
                 (observation.severity or self.precondition.severity).value,
                 observation.group or self.context.group_name,
@@ -56,11 +57,16 @@ class ResultTracker:
                 is_young = observer_elapsed_s(since, now) < self.precondition.confirm_s
                 self.is_confirming = self.is_confirming or is_young
                 has_counted = last is not None and last.state in (FindingState.FAILED, FindingState.ACCEPTED)
+                failure = self._as_failure(replace(result, since_wall_s=since_wall_s), observation)
                 if is_young and not counts_at_once and not has_counted:
-                    result = replace(result, state=FindingState.UNKNOWN.value, sentence=f"not confirmed yet: {result.sentence}")
+                    result = replace(result, sentence=f"not confirmed yet: {result.sentence}").as_unknown(is_pending=failure.degrades)
                 else:
-                    result = self._as_failure(replace(result, since_wall_s=since_wall_s), observation)
-            results.append(replace(result, since_wall_s=last.since_wall_s) if last is not None and last.state == result.state else result)
+                    result = failure
+            elif observation.state is FindingState.UNKNOWN and observation.is_testable:
+                result = replace(result, is_pending=bool(unresolved & {subject, ""} if subject else unresolved))
+            if last is not None and (last.state, last.is_pending) == (result.state, result.is_pending):
+                result = replace(result, since_wall_s=last.since_wall_s)
+            results.append(result)
         self.results = tuple(results)
 
     def _as_failure(self, result: Finding, observation: Observation) -> Finding:
@@ -78,7 +84,9 @@ class ResultTracker:
 
 def report_of(results: Iterable[Finding], tested_for: str) -> PreconditionReport:
     """Return what a node with these results tells the other nodes of a group."""
-    ordered = sorted(results, key=lambda result: (not result.defeats_failover, not result.member, not result.is_warning))
+    ordered = sorted(
+        results, key=lambda result: (not result.defeats_failover, not result.member, not result.is_pending, not result.is_warning)
+    )
     findings = [result for result in ordered if result.is_listed]
     links = {result.state for result in ordered if result.name == VIP_LINK}
     has_vip_link = False if FindingState.FAILED in links else (links == {FindingState.PASSED} or None)

@@ -6,12 +6,13 @@ Each test has its own task, so one that hangs delays no other.
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 from functools import partial
 
 from agent.configuration.model import Configuration
 from agent.decision.election.fitness import planned_change
 from agent.decision.event_kind import EventKind
-from agent.decision.findings import Finding, FindingState
+from agent.decision.findings import STARTING, Finding, FindingState
 from agent.decision.severity import Severity
 from agent.decision.view import View
 from agent.engines.contract import SupportsSettings
@@ -37,6 +38,8 @@ class PreconditionRunner:
         self._agent = agent
         self._parts = agent.parts
         self._testers: list[Tester] = []
+        self._untested: set[Tester] = set()
+        """The critical tests that have yet to run for the first time."""
         self._tasks: list[asyncio.Task[None]] = []
         self._changes: dict[str, tuple[str, asyncio.Task[None]]] = {}
         """For each group, the last planned change of leader, and the task that repeats the tests for it."""
@@ -51,6 +54,10 @@ class PreconditionRunner:
         testers = [previous.get((entry.name, context.group_name)) or Tester(entry, context) for entry, context in selected]
         for tester in testers:
             tester.context.configuration = configuration
+        critical = {
+            tester for tester in testers if tester.precondition.severity is Severity.CRITICAL and tester.precondition.scope.is_published
+        }
+        self._untested = critical - ({*self._testers} - self._untested)
         self._testers = testers
         self._tasks = [
             asyncio.create_task(self._repeat(tester), name=f"precondition {tester.precondition.name}")
@@ -84,7 +91,10 @@ class PreconditionRunner:
         for tester in self._testers:
             if tester.precondition.scope is Scope.COMPARISON and tester.context.group_name == group:
                 tester.compare()
-        return tuple(result for result in self.results() if result.group in ("", group))
+        return tuple(result for result in (*self.results(), *self._starting()) if result.group in ("", group))
+
+    def _starting(self) -> tuple[Finding, ...]:
+        return (replace(STARTING, node=self._parts.node),) if self._untested else ()
 
     def _on_view(self, group: str, view: View) -> None:
         if group in self._login_requests:
@@ -117,7 +127,8 @@ class PreconditionRunner:
 
     async def _test(self, tester: Tester, *, counts_at_once: bool = False) -> None:
         before = await tester.run(counts_at_once=counts_at_once)
-        if tester.results != before:
+        if tester.results != before or tester in self._untested:
+            self._untested.discard(tester)
             self._log_changes(before, tester.results)
             self._publish()
 
@@ -134,7 +145,9 @@ class PreconditionRunner:
     def _publish(self) -> None:
         published = [result for tester in self._testers if tester.precondition.scope.is_published for result in tester.results]
         for name, loop in self._parts.groups.items():
-            report = report_of((result for result in published if result.group in ("", name)), self._tested_for.get(name, ""))
+            report = report_of(
+                (result for result in (*published, *self._starting()) if result.group in ("", name)), self._tested_for.get(name, "")
+            )
             loop.set_preconditions(self._login_requests[name].added_to(report) if name in self._login_requests else report)
 
 
@@ -143,5 +156,9 @@ def _interval_s(tester: Tester) -> float:
     definition = tester.precondition
     if tester.is_confirming:
         return max(MIN_INTERVAL_S, min(definition.every_s, definition.confirm_s / 2))
+    if definition.severity is Severity.CRITICAL and not tester.results:  # its `runs_while` may soon hold
+        return min(definition.every_s, FAILING_INTERVAL_S)
+    if any(result.is_pending for result in tester.results):
+        return min(definition.every_s, FAILING_INTERVAL_S) if definition.every_s <= DEFAULT_INTERVAL_S else DEFAULT_INTERVAL_S
     is_failing = any(result.defeats_failover for result in tester.results)
     return min(definition.every_s, FAILING_INTERVAL_S) if is_failing and definition.every_s <= DEFAULT_INTERVAL_S else definition.every_s

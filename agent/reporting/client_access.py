@@ -71,5 +71,5 @@ def routing_problem(group: GroupStatus) -> str:
     if leader is None:
         return "the group has no leader"
     problems = [f"{vip.name} does not point to {leader.name}" for vip in leader.routes if vip.state is not VipState.PRESENT]
-    problems += [endpoint.describe_problem(leader.name) for endpoint in leader.signposts if not endpoint.here]
+    problems += [endpoint.as_fault(leader.name).sentence for endpoint in leader.signposts if not endpoint.here]
     return "; ".join(problems)

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
 
 from agent.decision.election.candidate import shared_settings_mismatch
 from agent.decision.election.quorum import counted_votes, is_fresh
 from agent.decision.failsafe import is_in_force, promise_count
+from agent.decision.findings import Finding, Source, warning
 from agent.decision.forecast import Reason
 from agent.decision.group import Durability, FenceLayer
 from agent.decision.lease import LeaseRecord, LeaseState, Position
@@ -14,6 +16,7 @@ from agent.decision.replication.durability import SyncWait
 from agent.decision.sites import is_standby_site_reachable, view_for_display
 from agent.decision.view import EndpointView, MemberView, ServiceState, View, VipState, VipView
 from agent.decision.wording import state_text
+from agent.reporting.findings import DIVERGED
 from agent.reporting.inventories import differing_settings, inventories
 from agent.reporting.orders import order_status
 from agent.reporting.status import (
@@ -49,7 +52,6 @@ def build_group_status(
     observed_lease = view.lease.observed_lease
     leader, epoch = leadership(view, now)
     members = tuple(_member(view, name, now) for name in _nodes(view))
-    endpoints = (endpoint for member in members for endpoint in member.signposts)
     return GroupStatus(
         name=view.group.name,
         engine=view.group.engine,
@@ -80,22 +82,23 @@ def build_group_status(
         left_out=()
         if record is None
         else tuple(name for name in record.excluded_nodes if name in view.group.voters or view.standby_site is None),
-        warnings=(*_site_warnings(view, now), *endpoint_warnings(endpoints)),
+        findings=tuple(_reported_findings(view, now)),
         differing_settings=tuple(differing_settings(inventories(view, now))),
         max_lag_bytes=None if view.group.engine == "service" else view.group.max_lag_bytes,
         is_strict=view.group.is_strict and view.group.durability is Durability.SYNC,
     )
 
 
-def _site_warnings(view: View, now: Instant) -> tuple[str, ...]:
-    if view.standby_site is None or is_standby_site_reachable(view, now):
-        return ()
-    return (f"{view.node} cannot reach the coordinator of site {view.standby_site.name}, so the group cannot move there",)
-
-
-def endpoint_warnings(endpoints: Iterable[EndpointView]) -> tuple[str, ...]:
-    """Return the warnings of the DNS records and proxies that are right as far as can be seen."""
-    return tuple(f"{endpoint.name}: {endpoint.sentence}" for endpoint in endpoints if endpoint.here and endpoint.sentence)
+def _reported_findings(view: View, now: Instant) -> Iterator[Finding]:
+    """Yield what the reachable nodes report. This node's preconditions are added later, because its heartbeat has only some."""
+    if view.standby_site is not None and not is_standby_site_reachable(view, now):
+        sentence = f"{view.node} cannot reach the coordinator of site {view.standby_site.name}, so the group cannot move there"
+        yield warning(Source.GROUP, "standby_site_unreachable", sentence, view.standby_site.name, view.node)
+    for name, member in view.members.items():
+        if is_fresh(member, view.group.renew_s, now):
+            yield from (replace(finding, node=name) for finding in member.findings)
+            if name != view.node and member.preconditions is not None:
+                yield from member.preconditions.findings
 
 
 def reason_statuses(reasons: Iterable[Reason]) -> tuple[ReasonStatus, ...]:
@@ -206,9 +209,6 @@ def _role(view: View, name: str, leader: str | None) -> Role:
     return Role.STANDBY if name in view.group.members else Role.WITNESS
 
 
-DIVERGED = "diverged, kept read-only"
-
-
 def _problem(view: View, member: MemberView | None, role: Role, leader: str | None, now: Instant) -> str:
     if member is None:
         return "agent has never been seen"
@@ -226,8 +226,8 @@ def _problem(view: View, member: MemberView | None, role: Role, leader: str | No
         return f"holds the lease, but {state_text(view.group.engine, member)}"
     if role is Role.LEADER:
         absent = (vip.sentence or f"{vip.name} is not assigned" for vip in member.vips if vip.state is not VipState.PRESENT)
-        return member.write_refusal or next(absent, member.warning)
-    return _standby_problem(member, view.lease.record, leader, view.group.engine) or member.warning
+        return member.write_refusal or next(absent, "")
+    return _standby_problem(member, view.lease.record, leader, view.group.engine)
 
 
 def _standby_problem(member: MemberView, record: LeaseRecord | None, leader: str | None, engine: str) -> str:
@@ -243,7 +243,7 @@ def _standby_problem(member: MemberView, record: LeaseRecord | None, leader: str
     if leader is None or engine == "service":
         return ""
     if member.upstream != leader:
-        return f"not replicating from {leader}{member.warning and f': {member.warning}'}"
+        return f"not replicating from {leader}"
     return "" if member.receiving or member.is_delayed else f"not streaming from {leader}"
 
 

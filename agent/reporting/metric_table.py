@@ -77,6 +77,11 @@ def _preconditions(document: StatusDocument) -> Iterator[Reading]:
     return iter(Counter((result.group, result.name, result.severity, result.state) for result in document.preconditions).items())
 
 
+def _findings(document: StatusDocument) -> Iterator[Reading]:
+    labels = ((group.name, finding.name, finding.severity, finding.state) for group in document.groups for finding in group.findings)
+    return iter(Counter(labels).items())
+
+
 def _situations(group: GroupStatus) -> Iterator[tuple[str, float]]:
     for situation in SentinelSituation if group.sentinels else Situation:
         yield situation.value, group.situation == situation
@@ -282,6 +287,12 @@ TABLE: tuple[StatusGauge | RecordedMetric, ...] = (
         "Number of subjects of a precondition that are in this state on this node. The group is empty for one of the whole node.",
         ("group", "precondition", "severity", "state"),
         _preconditions,
+    ),
+    StatusGauge(
+        "quorate_group_findings",
+        "Number of the group's findings with this name and state, on all reachable nodes.",
+        ("group", "finding", "severity", "state"),
+        _findings,
     ),
     _group_gauge(
         "quorate_watchdog_armed",

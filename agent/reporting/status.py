@@ -320,6 +320,12 @@ class MemberStatus:
     """Whether its agent's heartbeat is current. If not, the other fields may be outdated."""
     has_old_binary: bool = False
     """The server's program has been replaced on disk since it started."""
+    summary: str = ""
+    """A few words that stand for `problem` in a table, if that has a line of its own."""
+
+    @property
+    def is_kept_read_only(self) -> bool:
+        return self.diverged is not None and self.rebuild is None
 
 
 @dataclass(frozen=True, slots=True)
@@ -539,7 +545,9 @@ class GroupStatus:
     reasons: tuple[ReasonStatus, ...] = ()
     """Everything that blocks or delays a failover. Empty if an older agent answered."""
     findings: tuple[Finding, ...] = ()
-    """The preconditions that have not passed on a reachable node, the most urgent first. Advice is left out."""
+    """Everything that is or may be wrong, the most urgent first. Advice and the reports of unreachable nodes are left out."""
+    problems: tuple[str, ...] = ()
+    """The lines for the critical findings that neither the verdict nor the members' rows show."""
 
     @property
     def lost_site(self) -> SiteStatus | None:

@@ -36,4 +36,4 @@ def _group_fields(group: GroupStatus) -> tuple[object, ...]:
     intents = tuple(intent.identity for intent in group.intents) + tuple(order.identity for order in group.orders)
     awaited_standbys = None if group.sync_wait is None else group.sync_wait.standbys
     leadership = (group.leader, group.epoch, group.paused, group.heirs, tuple((site.name, site.is_active) for site in group.sites))
-    return (group.name, group.verdict, leadership, members, intents, awaited_standbys, len(group.warnings))
+    return (group.name, group.verdict, leadership, members, intents, awaited_standbys, len(group.findings))

@@ -10,11 +10,13 @@ from dataclasses import replace
 from types import MappingProxyType
 
 from agent.decision.blocker import Blocker
+from agent.decision.findings import Finding, Source
 from agent.decision.operator.order import OrderKind
 from agent.decision.operator.order_advice import Advice
 from agent.decision.situation import Situation
 from agent.decision.view import RefusalCause, ServiceState
 from agent.decision.wording import primary_name
+from agent.reporting.findings import merged, problem_lines, with_findings
 from agent.reporting.orders import advised_step, plan_status
 from agent.reporting.status import GroupStatus, Level, MemberStatus, SiteStatus, Step, Verdict, WritesStatus
 from agent.toolkit.units import format_elapsed
@@ -35,6 +37,7 @@ STEPS: Mapping[str, Step] = MappingProxyType(
 END_PAUSE = "Start the server manually or, if the maintenance is over, let quorate restart it or fail over"
 WAIT_FOR_SYNC_SET = Step("No action is needed yet. Writes resume when the standby responds or is removed from the sync set")
 WAIT_FOR_FAILOVER = Step("No action is needed yet. Recovery is automatic")
+WAIT_FOR_TEST = Step("No action is needed unless this lasts. The test is being repeated")
 FIX_ROUTE = Step("Correct the cause, or point the route to the leader manually. quorate keeps trying")
 REMEDIES: Mapping[str, str] = MappingProxyType(
     {
@@ -59,7 +62,8 @@ REMEDY_COMMANDS: Mapping[str, str] = MappingProxyType(
 
 
 def with_verdict(group: GroupStatus, local_node: str, advice: Advice | None = None) -> GroupStatus:
-    """Return the status with its verdict, as `local_node` sees it. `advice` is the operator command that fits the state, if any."""
+    """Return the status with all its findings and its verdict, as `local_node` sees it. `advice` is the operator command that fits."""
+    group = with_findings(group)
     if group.writes is None:
         return group
     if (lost_site := group.lost_site) is not None:
@@ -71,7 +75,7 @@ def with_verdict(group: GroupStatus, local_node: str, advice: Advice | None = No
         error = error_line(failing.name, failing.last_error)
         lines = (verdict.why, error) if verdict.why else (error,)
         verdict = replace(verdict, why="; ".join(lines), why_lines=lines)
-    return replace(group, verdict=verdict)
+    return replace(group, verdict=verdict, problems=problem_lines(group.findings, verdict.why))
 
 
 def _site_lost_verdict(group: GroupStatus, lost_site: SiteStatus, advice: Advice | None) -> Verdict:
@@ -107,7 +111,7 @@ def _with_advice(verdict: Verdict, group: GroupStatus, local_node: str, advice: 
     if request.kind is OrderKind.REINIT:
         is_urgent = verdict.level is Level.BAD and group.writes.cause != RefusalCause.NO_STANDBY
         return replace(verdict, alternative=step) if is_urgent else replace(verdict, step=step)
-    if verdict.level is Level.GOOD:  # only another node has noticed that the coordinator lost data
+    if group.writes.taken and verdict.level is not Level.FAIR:  # only another node has noticed that the coordinator lost data
         verdict = Verdict(Level.FAIR, _no_failover_text(group, group.writes), Situation.WENT_BACK.sentence)
     failing = _first_with_error(group, local_node)
     fix = _fix_error_step(group, local_node)
@@ -159,32 +163,43 @@ def _verdict(group: GroupStatus, writes: WritesStatus, local_node: str) -> Verdi
                 Level.BAD, headline, cause, Step(REMEDIES[writes.cause].format(node=writes.node), REMEDY_COMMANDS.get(writes.cause, ""))
             )
         return _outage_verdict(group, headline, cause, local_node)
+    return _serving_verdict(group, writes, local_node)
+
+
+def _serving_verdict(group: GroupStatus, writes: WritesStatus, local_node: str) -> Verdict:
+    """Return the verdict for a group that accepts writes. Its most urgent finding is the cause."""
     primary = f"{primary_name(group.engine)}: {writes.node}"
-    primary_note = f"({primary}, which {serves})"
-    unhealthy = sorted((member for member in group.members if not member.healthy), key=lambda member: not _is_misrouted(member, group))
-    problems = [f"{member.name}: {member.problem}" for member in unhealthy]
-    problem = "".join(problems[:1]) + (f" (and {len(problems) - 1} more)" if len(problems) > 1 else "")
+    primary_note = f"({primary}, which {serving_phrase(group)})"
+    findings = merged(group.findings)
+    faults = [finding for finding in findings if finding.degrades and finding.source != Source.GROUP]
+    problem = faults[0].problem if faults else ""
+    if len(faults) > 1 and not faults[0].defeats_failover:
+        problem += f" (and {len(faults) - 1} more)"
     if group.blocking and group.paused:
         return Verdict(
             Level.FAIR, f"{group.name}: PAUSED, automatic failover is off {primary_note}", problem, _recommended_step(group, local_node)
         )
     if group.blocking:
         return Verdict(Level.FAIR, _no_failover_text(group, writes), group.blocking[0], _recommended_step(group, local_node))
-    if problem:
-        step = _fix_error_step(group, local_node) or Step("For details", f"quorate explain {group.name}")
-        if _is_misrouted(unhealthy[0], group):
-            step = FIX_ROUTE
-        elif unreachable := _unreachable_advice(group):
-            step = Step(unreachable, START_AGENTS.command)
-        return Verdict(Level.FAIR, f"{group.name}: DEGRADED {primary_note}", problem, step)
-    if finding := next((finding for finding in group.findings if finding.defeats_failover), None):
-        return Verdict(Level.FAIR, f"{group.name}: DEGRADED {primary_note}", finding.problem, Step(finding.remedy))
+    if faults:
+        return Verdict(Level.FAIR, f"{group.name}: DEGRADED {primary_note}", problem, step_for(faults[0], group, local_node))
+    if pending := next((finding for finding in findings if finding.is_pending), None):
+        return Verdict(Level.UNKNOWN, f"{group.name}: UNCONFIRMED {primary_note}", pending.sentence, WAIT_FOR_TEST)
     return Verdict(Level.GOOD, f"{group.name}: healthy ({primary})")
 
 
-def _is_misrouted(member: MemberStatus, group: GroupStatus) -> bool:
-    """Return whether this is the leader, and a DNS record or proxy does not send clients to it. That matters more than a standby."""
-    return member.name == group.leader and not all(endpoint.here for endpoint in member.signposts)
+def step_for(finding: Finding, group: GroupStatus, local_node: str) -> Step:
+    """Return what to do about a finding that degrades the group."""
+    if finding.source == Source.PRECONDITION:
+        return Step(finding.remedy)
+    if finding.source == Source.ROUTE:
+        return FIX_ROUTE
+    details = Step("For details", f"quorate explain {group.name}")
+    if finding.source != Source.MEMBER:
+        return details
+    if unreachable := _unreachable_advice(group):
+        return Step(unreachable, START_AGENTS.command)
+    return _fix_error_step(group, local_node) or details
 
 
 def _outage_verdict(group: GroupStatus, headline: str, cause: str, local_node: str) -> Verdict:

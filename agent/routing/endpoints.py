@@ -27,6 +27,7 @@ from actions.endpoint import (
     RateLimited,
     Superseded,
 )
+from agent.decision.findings import Finding
 from agent.decision.view import CircuitState, EndpointView
 from agent.routing.circuit_breaker import Circuit, backoff_s, with_jitter
 from agent.toolkit.clock import Clock
@@ -84,9 +85,9 @@ class LeaderEndpoints:
     def _publish_views(self) -> None:
         self._on_change(tuple(reconciler.view for reconciler in self._reconcilers))
 
-    def lasting_problem(self) -> str:
-        """Describe the first route that has not been right for DEGRADED_AFTER_S, or return "" if there is none."""
-        return next((item.view.describe_problem(self._leader.node) for item in self._reconcilers if item.is_overdue), "")
+    def faults(self) -> tuple[Finding, ...]:
+        """Return a finding for each route that has not been right for DEGRADED_AFTER_S."""
+        return tuple(item.view.as_fault(self._leader.node) for item in self._reconcilers if item.is_overdue)
 
     def point_here(self, epoch: int, guard: Guard) -> None:
         """Start pointing the endpoints to this node, each in its own task. Returns immediately."""

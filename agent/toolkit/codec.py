@@ -137,22 +137,22 @@ def loads(kind: type[T], text: bytes) -> T:
     return from_json(kind, raw)
 
 
-def loads_strictly(kind: type[T], text: bytes) -> T:
+def loads_strictly(kind: type[T], text: bytes, retired_keys: tuple[str, ...] = ()) -> T:
     """Like `loads`, but reject unknown keys. Use it for a file in which a misspelt or damaged key must not silently become a default."""
     value = loads(kind, text)
-    _reject_unknown_keys(json.loads(text), to_json(value), "$")
+    _reject_unknown_keys(json.loads(text), to_json(value), "$", retired_keys)
     return value
 
 
-def _reject_unknown_keys(raw: Json, known: Json, path: str) -> None:
+def _reject_unknown_keys(raw: Json, known: Json, path: str, retired_keys: tuple[str, ...]) -> None:
     if isinstance(raw, dict) and isinstance(known, dict):
         for key, item in raw.items():
-            if key not in known:
+            if key not in known and key not in retired_keys:
                 raise CodecError(f"{path}.{key}: unknown key")
-            _reject_unknown_keys(item, known[key], f"{path}.{key}")
+            _reject_unknown_keys(item, known.get(key), f"{path}.{key}", retired_keys)
     elif isinstance(raw, list) and isinstance(known, list):
         for number, (item, known_item) in enumerate(zip(raw, known, strict=False)):
-            _reject_unknown_keys(item, known_item, f"{path}[{number}]")
+            _reject_unknown_keys(item, known_item, f"{path}[{number}]", retired_keys)
 
 
 def from_json(kind: type[T], raw: object) -> T:

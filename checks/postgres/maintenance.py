@@ -115,11 +115,6 @@ async def read_maintenance_facts(connection: Connection, timeout_s: float) -> Ma
     return await query_json(connection, bounded_sql(MAINTENANCE_SQL, timeout_s), timeout_s, "Postgres", _TYPE)
 
 
-def maintenance_warnings(facts: MaintenanceFacts) -> Iterator[str]:
-    """Yield the messages of `maintenance_findings`."""
-    return (finding.sentence for finding in maintenance_findings(facts))
-
-
 def maintenance_findings(facts: MaintenanceFacts) -> Iterator[Finding]:
     """Yield the problems in these facts, each with its remedy."""
     if facts.archive_fails:

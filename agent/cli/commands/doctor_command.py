@@ -14,11 +14,12 @@ from agent.cli.api_client import ApiClient
 from agent.cli.errors import NoAgentReachable, Refused
 from agent.cli.options import ClientOptions, Output, client_command, echo, echo_json, require_known
 from agent.configuration.model import Configuration
-from agent.decision.findings import Finding, FindingState
+from agent.decision.findings import Finding, FindingState, Source
 from agent.decision.severity import Severity
 from agent.preconditions.catalogue import all_preconditions, applicable
 from agent.preconditions.definition import Precondition
 from agent.preconditions.testing import run_once
+from agent.reporting.findings import merged
 from agent.reporting.status import EXIT_CODES, Level, StatusDocument, from_json
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.text import pluralise
@@ -109,25 +110,28 @@ def _reported_results(statuses: Mapping[str, StatusDocument | str]) -> Iterator[
     """Yield each agent's own results, and then those that it has heard from others, which this host may be unable to reach."""
     documents = [status for status in statuses.values() if isinstance(status, StatusDocument)]
     yield from (result for document in documents for result in document.preconditions)
-    yield from (result for document in documents for group in document.groups for result in group.findings)
+    yield from (
+        result for document in documents for group in document.groups for result in group.findings if result.source == Source.PRECONDITION
+    )
 
 
 def _findings(results: tuple[Finding, ...], definitions: Mapping[str, Precondition]) -> list[Entry]:
     """Return the results that have not passed, each once. A newer agent may report a precondition that is not defined here."""
-    findings: dict[tuple[str, ...], Entry] = {}
+    distinct: dict[tuple[str, ...], Finding] = {}
     for result in results:
-        if result.state == FindingState.PASSED:
-            continue
-        definition = definitions.get(result.name)
-        is_critical = Severity.CRITICAL in (result.severity, None if definition is None else definition.in_doctor)
-        finding = Entry(
-            topic=result.name if definition is None else definition.topic or result.name,
-            sentence=f"group {result.group}: {result.problem}" if result.group else result.problem,
-            remedy=result.remedy or "See docs/preconditions.md",
-            is_critical=is_critical and result.state == FindingState.FAILED,
-            name=result.name,
-            state=result.state,
-        )
-        is_same_everywhere = definition is not None and not definition.scope.is_published
-        findings.setdefault((result.name, result.group, result.subject, "" if is_same_everywhere else result.node), finding)
-    return list(dict.fromkeys(findings.values()))
+        is_same_everywhere = result.name in definitions and not definitions[result.name].scope.is_published
+        if result.state != FindingState.PASSED:
+            distinct.setdefault((result.name, result.group, result.subject, "" if is_same_everywhere else result.node), result)
+    return [_entry(result, definitions.get(result.name)) for result in merged(distinct.values())]
+
+
+def _entry(result: Finding, definition: Precondition | None) -> Entry:
+    is_critical = Severity.CRITICAL in (result.severity, None if definition is None else definition.in_doctor)
+    return Entry(
+        topic=result.name if definition is None else definition.topic or result.name,
+        sentence=f"group {result.group}: {result.problem}" if result.group else result.problem,
+        remedy=result.remedy or "See docs/preconditions.md",
+        is_critical=is_critical and result.state == FindingState.FAILED,
+        name=result.name,
+        state=result.state,
+    )

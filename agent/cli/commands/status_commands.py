@@ -12,10 +12,12 @@ from agent.cli.errors import NoAgentReachable, Refused
 from agent.cli.options import ClientOptions, GroupArgument, Output, client_command, console, echo, echo_json, echo_stderr
 from agent.coordination.history import HistoryEntry
 from agent.decision.blocker import Blocker
+from agent.decision.findings import Source
 from agent.decision.forecast import NO_CANDIDATE
 from agent.decision.situation import Situation
 from agent.reporting.check_verdicts import backup_verdict
 from agent.reporting.explanation import Explanation
+from agent.reporting.findings import merged
 from agent.reporting.history_check import contradictions
 from agent.reporting.status import EXIT_CODES, StatusDocument, from_json, worst_of
 
@@ -139,12 +141,14 @@ def explain_lines(explanation: Explanation) -> list[str]:
     else:
         blocking = (NO_CANDIDATE if reason in summaries else reason for reason in explanation.blocking)
         lines += ["Failover is NOT possible:", *(f"  {reason}" for reason in blocking if reason not in listed_below)]
+    findings = merged(explanation.findings)
     sections = {
         "Not eligible": [f"{member} ({reason})" for member, reason in explanation.rejected],
         "May delay or restrict a failover": [reason for reason in explanation.delaying if reason not in listed_below],
-        "Failed preconditions": list(dict.fromkeys(finding.line for finding in explanation.findings if finding.defeats_failover)),
+        "Failed preconditions": [finding.line for finding in findings if finding.defeats_failover],
+        "Other problems": [finding.line for finding in findings if finding.degrades and finding.source in (Source.ROUTE, Source.SERVER)],
         "Warnings": list(explanation.warnings),
-        "Other preconditions": [finding.note for finding in explanation.findings if finding.note],
+        "Other preconditions": [finding.note for finding in findings if finding.note],
         "Last errors": [f"{member}: {error}" for member, error in explanation.last_errors],
         "Active rules": [f"{rule.name} ({rule.concern}): {rule.sentence}" for rule in explanation.rules],
     }

@@ -13,11 +13,12 @@ from rich.text import Text
 from agent.cli.views.traffic_view import traffic_lines
 from agent.coordination.history import LEADER_CHANGES, PAUSES, WITHOUT_DOWNTIME, HistoryEntry, HistoryReason
 from agent.decision.blocker import Blocker
+from agent.decision.findings import Source
 from agent.decision.forecast import PAUSED
 from agent.decision.group import FenceLayer
-from agent.decision.view import ServiceState, VipState
+from agent.decision.view import ServiceState
 from agent.reporting.backup_status import BackupStatus
-from agent.reporting.group_status import DIVERGED
+from agent.reporting.findings import merged, problem_lines
 from agent.reporting.job_status import JobOutcome, JobsStatus
 from agent.reporting.orders import progress_text
 from agent.reporting.status import (
@@ -155,14 +156,16 @@ def _group(group: GroupStatus, columns: int, pause: str, *, details: bool) -> It
     for member in group.members:
         if member.last_error and (line := error_line(member.name, member.last_error)) not in verdict_text:
             yield Text(f"  {line}", "red")
-        if _is_kept_read_only(member) and (line := f"{member.name}: {member.problem}") not in verdict_text:
+        if member.is_kept_read_only and (line := f"{member.name}: {member.problem}") not in verdict_text:
             yield Text(f"  {line}", "red")
         if member.rebuild is not None:
             yield Text(f"  {member.name} is being rebuilt: {progress_text(member.rebuild)}")
         for client in member.strangers:
             yield Text(f"  {member.name} also replicates to {client}, which is not a member and never synchronous")
     yield from (Text(f"  warning: {warning}", "yellow") for warning in group.warnings)
-    yield from (Text(f"  {finding.note}") for finding in group.findings if details and finding.note)
+    yield from (
+        Text(f"  {finding.note}") for finding in merged(group.findings) if details and finding.note and finding.source != Source.ROUTE
+    )
     for name in group.left_out:
         yield Text(f"  {name} was assumed down in a recovery, and does not vote until its agent is back", "yellow")
     for order in group.orders:
@@ -172,10 +175,6 @@ def _group(group: GroupStatus, columns: int, pause: str, *, details: bool) -> It
         yield Text(
             f"  pending {intent.kind}{target}, requested by {intent.who} {intent.age_s:.0f} s ago: {intent.why or 'no reason given'}"
         )
-
-
-def _is_kept_read_only(member: MemberStatus) -> bool:
-    return member.diverged is not None and member.rebuild is None
 
 
 def _verdict(group: GroupStatus, pause: str) -> Iterator[RenderableType]:
@@ -205,7 +204,7 @@ def _problems(group: GroupStatus, verdict_text: str) -> Iterator[str]:
     for reason in group.blocking[:1] if Blocker.WENT_BACK in group.blockers else group.blocking:  # the others rest on outdated data
         if reason not in verdict_text and reason not in repeated:
             yield f"failover is blocked; {reason}"
-    yield from dict.fromkeys(finding.line for finding in group.findings if finding.defeats_failover and finding.problem not in verdict_text)
+    yield from problem_lines(group.findings, verdict_text)
     for subject, fault in _faults(group):
         if fault not in verdict_text:
             yield f"{subject}: {fault}" if subject else fault
@@ -225,16 +224,12 @@ def _repeated_reasons(group: GroupStatus) -> set[str]:
 
 
 def _faults(group: GroupStatus) -> Iterator[tuple[str, str]]:
-    """Yield each problem with replication, fencing or client routing, as a subject and a message."""
+    """Yield this node's problems with replication and fencing, as a subject and a message."""
     if group.sync_wait is not None:
         yield "", _sync_wait(group.sync_wait)
     missing = sorted(set(group.fences.required) - set(group.fences.standing))
     if missing and not group.paused:  # a pause removes the fences on purpose
         yield "required fencing is not in place", ", ".join(missing)
-    for member in group.members:
-        yield from ((member.name, route.sentence) for route in member.routes if route.state is VipState.CONFLICT)
-        wrong = (endpoint for endpoint in member.signposts if endpoint.sentence and not endpoint.here)
-        yield from ((member.name, endpoint.describe_problem(member.name)) for endpoint in wrong)
     if group.fences.refused:
         yield "the watchdog could not be armed", group.fences.refused
     if group.fences.kernel_problem and FenceLayer.KERNEL in group.fences.required:
@@ -303,22 +298,12 @@ def _members(group: GroupStatus, columns: int) -> Table:
     shown_titles = _fitting_columns(optional_columns, columns - names_width - 4 - max(map(len, roles), default=0) - MIN_MESSAGE_WIDTH)
     table = Table(f"  {titles[0]}", *titles[1:], "Role", "Health", *shown_titles, box=None, pad_edge=False)
     for index, member in enumerate(rows):
-        health = Text("healthy", "green") if member.healthy else Text(_brief_problem(member), "red")
+        health = Text("healthy", "green") if member.healthy else Text(member.summary or member.problem, "red")
         role = Text(roles[index], "bold" if member.role is Role.LEADER else "")
         table.add_row(
             f"  {names[index][0]}", *names[index][1:], role, health, *(optional_columns[title][index] or NO_VALUE for title in shown_titles)
         )
     return table
-
-
-def _brief_problem(member: MemberStatus) -> str:
-    """Return the member's problem, without the long descriptions that have a line of their own."""
-    if _is_kept_read_only(member):
-        return DIVERGED
-    problem = member.problem
-    for route in member.signposts:
-        problem = problem.replace(route.describe_problem(member.name), "wrong route") if route.sentence else problem
-    return problem
 
 
 def _name_columns(members: Sequence[MemberStatus]) -> list[tuple[str, ...]]:

@@ -174,10 +174,16 @@ class EtcdCoordinator:
         return await self._inspect(requests.alarms())
 
     async def is_readable_anonymously(self) -> bool:
-        anonymous = EtcdClient(replace(self._config, user=None, password=None, password_file=None), self._clock)
+        tls = replace(self._config.tls, cert=None, key=None)
+        anonymous = EtcdClient(replace(self._config, tls=tls, user=None, password=None, password_file=None), self._clock)
         try:
             await anonymous.send(self._keys.read(IDENTITY_KEY), DEFAULT_TIMEOUT_S)
         except CoordinationRefused:
+            return False
+        except CoordinationError:
+            if self._config.tls.cert is None:
+                raise
+            await self._client.send(self._keys.read(IDENTITY_KEY), DEFAULT_TIMEOUT_S)  # a refused handshake can look like an outage
             return False
         finally:
             await anonymous.close()

@@ -41,11 +41,13 @@ def planned_change(view: View) -> str:
 
 def awaits_tests(view: View, requested_at: Instant | None, now: Instant) -> bool:
     """Return whether a reachable node has yet to repeat its tests for the planned change. An older agent runs none."""
-    if requested_at is None or observer_elapsed_s(requested_at, now) >= TEST_WAIT_S:
-        return False
+    return requested_at is not None and observer_elapsed_s(requested_at, now) < TEST_WAIT_S and bool(late_testers(view, now))
+
+
+def late_testers(view: View, now: Instant) -> list[str]:
+    """Return the reachable nodes whose results are from before the planned change."""
     change = planned_change(view)
-    return any(
-        member.preconditions is not None and member.preconditions.tested_for != change and is_fresh(member, view.group.renew_s, now)
-        for name, member in view.members.items()
-        if name in view.group.nodes
+    reports = {name: member.preconditions for name, member in view.members.items() if is_fresh(member, view.group.renew_s, now)}
+    return sorted(
+        name for name, report in reports.items() if name in view.group.nodes and report is not None and report.tested_for != change
     )

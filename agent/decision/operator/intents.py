@@ -6,6 +6,7 @@ from agent.decision.command import IntentOutcome
 from agent.decision.conditions import may_unseal
 from agent.decision.context import INTENT_TIMEOUT_S, REPLAY_WAIT_S, Context
 from agent.decision.election.candidate import ObjectionKind, has_replay_backlog, missing_logical_slots, needs_only_sync_set
+from agent.decision.election.fitness import late_testers
 from agent.decision.safeguards import resume_refusal, switchover_failure, switchover_target
 from agent.decision.view import Intent, IntentKind, ServiceState
 from agent.decision.wording import state_text
@@ -146,7 +147,9 @@ def _evaluate_switchover_in_new_epoch(ctx: Context, intent: Intent) -> tuple[Int
     if has_led_before and intent.node != ctx.view.node:
         return IntentOutcome.REFUSED, f"no standby took over, so {ctx.view.node} is the leader again. See: quorate status {ctx.group.name}"
     if intent.node in (None, ctx.view.node):
-        return IntentOutcome.DONE, f"{ctx.view.node} is now the leader"
+        late = ", ".join(late_testers(ctx.view, ctx.now))
+        caveat = f". The preconditions on {late} were not tested in time, so their result is unknown" if late else ""
+        return IntentOutcome.DONE, f"{ctx.view.node} is now the leader{caveat}"
     return IntentOutcome.REFUSED, f"{ctx.view.node} became the leader instead of {intent.node}"
 
 

@@ -12,13 +12,12 @@ from pathlib import Path
 
 import psycopg
 
-from actions.base import ActionError, ActionTimeout, Guard, ReinitRequired
-from actions.instance_process import runs_old_binary
+from actions.base import ActionError, Guard, ReinitRequired
 from actions.postgres import rejoin
-from actions.postgres.archive import START_RESTORE_TIMEOUT_S, configured_restore_command, latest_timeline
+from actions.postgres.archive import configured_restore_command, latest_timeline
 from actions.postgres.certificates import unusable_certificate
 from actions.postgres.file_modes import correct_modes
-from actions.postgres.files import is_initialised, newest_timeline, renew_passfile, restore_partial_segment
+from actions.postgres.files import is_initialised, newest_timeline, restore_partial_segment
 from actions.postgres.instance import APPLICATION, PostgresInstance, Upstream
 from actions.postgres.isolated_start import StartIsolated
 from actions.postgres.lifecycle import UNKNOWN_GROUP, Fence, GroupHistory, Seal, Start, Stop, Unseal, flush, is_isolated, restart_reason
@@ -29,49 +28,40 @@ from actions.postgres.rejoin import Copy, Rewind
 from actions.postgres.replication import Follow, StopReceiving
 from actions.postgres.restart_in_place import StartInSameRole
 from actions.postgres.session import PostgresSession, error_summary
-from actions.postgres.slots import drop_slots_of_former_members, maintain_kept_slots
 from actions.postgres.sync_names import CommitWaits, SetSyncNames
 from agent.configuration.model import Configuration
 from agent.decision.command import RejoinMode
 from agent.decision.lease import LeaseRecord, LeaseState, Position, Promotion
 from agent.decision.replication.durability import NO_STANDBY
-from agent.decision.view import Inventory, RebuildProgress, ServiceState, ServiceView, Storage
+from agent.decision.view import RebuildProgress, ServiceState, ServiceView, Storage
 from agent.engines.contract import LoginResults
 from agent.engines.instances import upstream_of
 from agent.engines.postgres.archive_audit import ArchiveAudit
 from agent.engines.postgres.commit_settings import CommitPolicy, CommitSettings
-from agent.engines.postgres.inventory import read_inventory
+from agent.engines.postgres.inspection import Inspection
 from agent.engines.postgres.logical_slots import LogicalSlotKeeper
 from agent.engines.postgres.managed_settings import ManagedSettings
-from agent.engines.postgres.reader import PostgresReader, target_of
+from agent.engines.postgres.reader import PostgresReader
 from agent.engines.postgres.rules import safe_beyond
 from agent.engines.postgres.settings import commit_policy, instance_and_upstreams
-from agent.engines.postgres.streams import impostor_warning
 from agent.engines.postgres.upkeep import Upkeep
 from agent.engines.postgres.wanted_settings import WantedSettings, wanted_settings
-from agent.toolkit.background_poller import BackgroundPoller
 from agent.toolkit.clock import Clock, SystemClock
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.polling import Polling
+from agent.toolkit.restarting import repeat
 from agent.toolkit.threads import in_thread
 from agent.toolkit.waiting import cancel_and_wait
 from agent.watchdog.deadline import TargetKind
-from checks.base import RunLog
-from checks.network import ProbeFailed, Progress
-from checks.postgres.client import connect
-from checks.postgres.facts import PostgresFacts
-from checks.postgres.maintenance import maintenance_warnings, read_maintenance_facts
+from checks.network import ProbeFailed
 
 DISCONNECT = """
 SELECT pg_terminate_backend(pid) FROM pg_stat_activity
 WHERE pg_is_in_recovery() AND backend_type = 'client backend' AND pid <> pg_backend_pid() AND client_addr IS NOT NULL
   AND backend_start < now() - make_interval(secs => %s) AND application_name NOT LIKE %s
 """
-MAINTENANCE_TIMEOUT_S = 10.0
 AGENT_START_TIMEOUT_S = 10.0
 COMMIT_SETTINGS_TIMEOUT_S = 0.2
-RELOAD_SETTLE_S = 0.5
-"""The inventory is read this long after the last reload, so that it does not compete with a promotion, which reloads too."""
 ARCHIVE_TIMEOUT_S = 3.0
 """How long the promotion of an isolated server waits for the WAL archive."""
 CHECKPOINT_TIMEOUT_S = 60.0
@@ -100,29 +90,22 @@ class PostgresAdapter:
         self._upstreams = upstreams
         self._fence_budget_s = fence_budget_s
         self._session = PostgresSession(instance)
-        self._background_checks = BackgroundPoller((self._renew_password, self._keep_slots, self._check_archive), SystemClock())
-        self._maintenance_check = BackgroundPoller((self._check_maintenance,), SystemClock())
         self.ask_other_nodes: Callable[[], Awaitable[LoginResults]] | None = None
         self._settings = ManagedSettings(instance, wanted, self._ask_other_nodes)
-        self._lockout_check = BackgroundPoller((self._settings.reconcile,), SystemClock())
         self._commit_settings = CommitSettings(policy)
-        self._reloaded_at: Instant | None = None
-        """When the server was seen to start or to reload its configuration, if the inventory has not been read since."""
         self._audit = ArchiveAudit(instance)
-        self._meter = StorageMeter(instance, SystemClock())
+        self._meter = StorageMeter(instance)
         self._commit_waits = CommitWaits(instance)
         self._upkeep = Upkeep(instance, upstreams, self._commit_waits, self._meter.data_bytes, SystemClock())
-        self._logical_slots = LogicalSlotKeeper(instance, self._commit_waits, SystemClock())
+        self._logical_slots = LogicalSlotKeeper(instance, self._commit_waits)
         self._rejoining: Rewind | Copy | None = None
-        self._last_facts: PostgresFacts | None = None
         self._stuck_start = StuckStart(instance, SystemClock())
         self._record: LeaseRecord | None = None
-        self._archived_timeline = 0
         self._backed_up_timeline = 0
         self._has_retried_archive = False
-        self._inventory: Inventory | None = None
-        self._current_upstream: str | None = None
-        self._reader = PostgresReader(instance, upstreams, self._background_warning)
+        self._reader = PostgresReader(instance, upstreams)
+        self._inspection = Inspection(instance, upstreams, self._reader, self._settings, self._commit_settings)
+        self._loops: list[asyncio.Task[None]] = []
 
     @property
     def owner_uid(self) -> int:
@@ -136,24 +119,22 @@ class PostgresAdapter:
         if (files := self._reader.files) is not None:
             self.data_dir = files.real_data_dir
             view = replace(view, storage=self._meter.storage(files.free_bytes))
-        self._current_upstream = view.upstream
+        self._inspection.observe(view)
         self._upkeep.observe(view)
         self._logical_slots.observe(view)
-        if view.state in (ServiceState.DOWN, ServiceState.STARTING):
-            self._inventory = None  # a restart applies the pending settings
-        if view.state in (ServiceState.STARTING, ServiceState.UNKNOWN, ServiceState.HUNG):
-            self._lockout_check.latest_problem()  # the settings may be why it does not respond
         gap = self._audit.gap(view)
         stuck_reason = self._stuck_start.reason(view, self._group_history() if view.state is ServiceState.STARTING else UNKNOWN_GROUP)
-        archived_timeline = max(self._archived_timeline, self._backed_up_timeline)
+        archived_timeline = max(self._inspection.archived_timeline, self._backed_up_timeline)
         view = replace(view, restart_reason=view.restart_reason or stuck_reason, archived_timeline=archived_timeline)
         rebuild = None if self._rejoining is None else RebuildProgress(*self._rejoining.progress())
         view = replace(view, rebuild=rebuild)
         has_unprotected_commits = view.has_unprotected_commits or self._commit_settings.has_unprotected_commits
         view = replace(view, logical_slots=self._logical_slots.state, has_unprotected_commits=has_unprotected_commits)
-        commit_warning = self._commit_settings.warning if view.state in (ServiceState.PRIMARY, ServiceState.STANDBY) else ""
-        warning = ". ".join(filter(None, (impostor_warning(view.impersonated), commit_warning, gap or view.warning)))
-        return replace(view, inventory=self._inventory, archive_gap=gap, warning=warning)
+        return replace(view, inventory=self._inspection.inventory, archive_gap=gap, findings=self._inspection.findings(gap))
+
+    def start_upkeep(self) -> None:
+        measuring = repeat(self._meter.measure, "measure the data")
+        self._loops = [*self._inspection.start(), self._upkeep.start(), self._logical_slots.start(), measuring]
 
     def use_backups(self, newest_timeline: int | None) -> None:
         self._audit.is_enabled = newest_timeline is None
@@ -177,97 +158,6 @@ class PostgresAdapter:
         has_leader = record.state is LeaseState.HELD and record.holder in self._upstreams
         return GroupHistory(timelines, safe_beyond(record, self._instance.node), self._upstream(record.holder) if has_leader else None)
 
-    def _background_warning(self, facts: PostgresFacts) -> str:
-        now = SystemClock().now()
-        if self._last_facts is not None and self._last_facts.configuration_loaded != facts.configuration_loaded:
-            self._reloaded_at = now
-        elif self._reloaded_at is not None and observer_elapsed_s(self._reloaded_at, now) >= RELOAD_SETTLE_S:
-            self._reloaded_at = None
-            self._maintenance_check.poll_soon()
-        self._last_facts = facts
-        maintenance_warning = self._maintenance_check.latest_problem()
-        return self._background_checks.latest_problem() or maintenance_warning
-
-    async def _renew_password(self) -> str:
-        """Update the password file, which the WAL receiver reads each time it connects. Return a warning or ""."""
-        try:
-            await in_thread(renew_passfile, self._instance)
-        except (ActionError, OSError) as error:
-            return f"cannot update the password file for replication user {self._instance.replication.user}: {error}"
-        return ""
-
-    async def _keep_slots(self) -> str:
-        """Drop the slots of former members, and synchronise those in `keep_slots`. Return a warning or "".
-
-        A missing slot retains no WAL for its consumer. That deserves a warning, but not a failover.
-        """
-        upstream = self._current_upstream
-        facts = self._last_facts
-        if facts is None or (facts.in_recovery and (not self._instance.kept_slots or upstream not in self._upstreams)):
-            return ""
-        session = PostgresSession(self._instance)
-        try:
-            if not facts.in_recovery:
-                await drop_slots_of_former_members(session, (self._instance.node, *self._upstreams))
-            if self._instance.kept_slots:
-                await maintain_kept_slots(self._instance, session, self._upstreams[upstream] if facts.in_recovery and upstream else None)
-        except (ActionError, psycopg.Error) as error:
-            return (
-                f"cannot synchronise the replication slots in keep_slots ({', '.join(self._instance.kept_slots)}) with the primary: "
-                f"{error_summary(error)}"
-            )
-        finally:
-            await session.disconnect()
-        return ""
-
-    async def _check_maintenance(self) -> str:
-        """Read the maintenance facts and the inventory, and return the first warning or "".
-
-        This uses a separate connection, so that a slow query does not make the service look unresponsive.
-        """
-        settings_warning = await self._settings.warning()
-        with contextlib.suppress(ProbeFailed, TimeoutError):
-            async with asyncio.timeout(MAINTENANCE_TIMEOUT_S), await connect(target_of(self._instance), Progress(RunLog())) as connection:
-                await self._commit_settings.read(connection, MAINTENANCE_TIMEOUT_S)
-                maintenance = await read_maintenance_facts(connection, MAINTENANCE_TIMEOUT_S)
-                self._reader.refusals.transaction_age = maintenance.oldest_transaction
-                with contextlib.suppress(ProbeFailed):  # an unreadable pg_hba.conf must not hide the other findings
-                    is_standby = self._last_facts is not None and self._last_facts.in_recovery
-                    inventory = await read_inventory(
-                        connection, MAINTENANCE_TIMEOUT_S, self._reader.minimum_settings if is_standby else None
-                    )
-                    has_old_binary = await in_thread(runs_old_binary, self.main_pid(), (self._instance.bin_dir or Path()) / "postgres")
-                    inventory = replace(inventory, has_old_binary=has_old_binary, settings_warning=settings_warning)
-                    self._inventory = replace(inventory, has_fallen_back=bool(await self._settings.start_failure()))
-                return next(maintenance_warnings(maintenance), "")
-        return ""
-
-    async def _check_archive(self) -> str:
-        """Check that the WAL archive responds, and record its latest timeline. Return a warning or ""."""
-        facts = self._last_facts
-        session = PostgresSession(self._instance)
-        try:
-            command = await configured_restore_command(self._instance, session)
-        except (ActionError, psycopg.Error):
-            return ""
-        finally:
-            await session.disconnect()
-        if facts is None or not command:
-            return ""
-        try:
-            latest = self._archived_timeline = await latest_timeline(self._instance, command, facts.timeline)
-        except ActionError as error:
-            is_hanging = facts.in_recovery and isinstance(error, ActionTimeout)
-            return (
-                f"restore_command did not finish within {START_RESTORE_TIMEOUT_S:g} s, which would delay a failover" if is_hanging else ""
-            )
-        if facts.in_recovery or latest == facts.timeline or self._last_facts is None or self._last_facts.timeline != facts.timeline:
-            return ""
-        return (
-            f"the WAL archive contains timeline {latest}, which this group never used, and a restore to latest would follow it."
-            " Turn off archive_mode in test restores, and remove that timeline from the archive or switch over"
-        )
-
     # ------------------------------------------------------------------ actions
 
     async def start(self, guard: Guard) -> None:
@@ -276,7 +166,7 @@ class PostgresAdapter:
     async def apply_settings(self, configuration: Configuration) -> tuple[str, ...]:
         notes = await self._settings.change(wanted_settings(configuration, self._instance.group, self._instance.node))
         self._commit_settings.policy = commit_policy(configuration, self._instance.group, self._instance.node)
-        self._maintenance_check.poll_soon()
+        self._inspection.examine_soon()
         return notes
 
     async def _ask_other_nodes(self) -> LoginResults:
@@ -305,7 +195,7 @@ class PostgresAdapter:
                 await Stop(self._instance, session).apply(Guard())
                 await self._settings.start(lambda: StartInSameRole(self._instance, session).apply(Guard()))
         finally:
-            self._inventory = None
+            self._inspection.inventory = None
             await session.disconnect()
 
     async def start_isolated(self, guard: Guard, *, finish_recovery: bool) -> None:
@@ -379,7 +269,7 @@ class PostgresAdapter:
     async def promote(
         self, sync_names: tuple[str, ...] | None, promotions: tuple[Promotion, ...], guard: Guard, *, may_start_alone: bool = False
     ) -> None:
-        highest = max([self._archived_timeline, self._backed_up_timeline, *(promotion.timeline for promotion in promotions)])
+        highest = max([self._inspection.archived_timeline, self._backed_up_timeline, *(promotion.timeline for promotion in promotions)])
         if await in_thread(is_isolated, self._instance.data_dir):
             highest = await self._latest_archived_timeline(highest)
         await create_member_slots(self._session, self._upstreams)
@@ -428,12 +318,9 @@ class PostgresAdapter:
         self._reader.effective_sync = (names, effective_lsn)
 
     async def close(self) -> None:
-        await self._background_checks.close()
-        await self._maintenance_check.close()
-        await self._lockout_check.close()
+        await cancel_and_wait(*self._loops)
         await self._stuck_start.close()
         await self._audit.close()
-        await self._meter.close()
         await self._upkeep.close()
         await self._logical_slots.close()
         await self._session.disconnect()
@@ -504,9 +391,8 @@ MEBIBYTE = 1 << 20
 class StorageMeter:
     """The size of the data is measured in the background. The free space in `volume` comes from each poll."""
 
-    def __init__(self, instance: PostgresInstance, clock: Clock) -> None:
+    def __init__(self, instance: PostgresInstance) -> None:
         self._instance = instance
-        self._poller = BackgroundPoller((self._measure,), clock)
         self._data_bytes: int | None = None
         self.volume = instance.data_dir
 
@@ -515,7 +401,6 @@ class StorageMeter:
 
         Both values are rounded to the safe side, so that they seldom change.
         """
-        self._poller.latest_problem()
         data_bytes = self._data_bytes
         if data_bytes is None or (free_bytes := free_space.get(self.volume)) is None:
             return None
@@ -524,11 +409,10 @@ class StorageMeter:
     def data_bytes(self) -> int | None:
         return self._data_bytes
 
-    async def _measure(self) -> str:
+    async def measure(self) -> None:
         with contextlib.suppress(OSError):
             self.volume = await in_thread(rejoin.backup_volume, self._instance.data_dir)
             self._data_bytes = await self._read_data_bytes()
-        return ""
 
     async def _read_data_bytes(self) -> int:
         session = PostgresSession(self._instance)
@@ -538,6 +422,3 @@ class StorageMeter:
             return await in_thread(rejoin.tables_bytes, self._instance.data_dir)
         finally:
             await session.disconnect()
-
-    async def close(self) -> None:
-        await self._poller.close()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 
 import psycopg
@@ -13,8 +14,7 @@ from actions.postgres.session import PostgresSession
 from actions.postgres.sync_names import CommitWaits
 from agent.decision.view import LogicalSlots, ServiceState, ServiceView
 from agent.engines.postgres.inventory import MAX_SLOTS
-from agent.toolkit.background_poller import BackgroundPoller
-from agent.toolkit.clock import Clock
+from agent.toolkit.restarting import repeat
 
 MANAGED_INTERVAL_S = 2.0
 """A switchover waits for the result."""
@@ -35,41 +35,43 @@ SELECT ARRAY(
 class LogicalSlotKeeper:
     """The logical slots of one instance. `state` is None until they have been read since the last change of role."""
 
-    def __init__(self, instance: PostgresInstance, commit_waits: CommitWaits, clock: Clock) -> None:
+    def __init__(self, instance: PostgresInstance, commit_waits: CommitWaits) -> None:
         self._instance = instance
         self._commit_waits = commit_waits
         self._session = PostgresSession(instance)
-        self._poller = BackgroundPoller((self._run,), clock, MANAGED_INTERVAL_S if instance.keeps_logical_slots else None)
+        self._due = asyncio.Event()
         self._role = ServiceState.UNKNOWN
         self._replicas: frozenset[str] = frozenset()
         self._snapshots_left = 0
         self.state: LogicalSlots | None = None
 
+    def start(self) -> asyncio.Task[None]:
+        return repeat(self._run, "keep the logical slots", self._due, MANAGED_INTERVAL_S if self._instance.keeps_logical_slots else None)
+
     def observe(self, view: ServiceView) -> None:
-        """Record a poll of the server, and start the work that is due."""
+        """Record a poll of the server, and wake the loop after a change of role."""
         replicas = frozenset(replica.name for replica in view.replicas)
         if view.state is not self._role and view.state in (ServiceState.PRIMARY, ServiceState.STANDBY, ServiceState.DOWN):
             self._role = view.state
             self.state = None
-            self._poller.poll_soon()
+            self._due.set()
         if replicas != self._replicas:
             self._replicas = replicas
             self._snapshots_left = SNAPSHOT_POLLS
-        if view.state in (ServiceState.PRIMARY, ServiceState.STANDBY):
-            self._poller.latest_problem()
 
-    async def _run(self) -> str:
+    async def _run(self) -> None:
+        if self._role not in (ServiceState.PRIMARY, ServiceState.STANDBY):
+            return
         with contextlib.suppress(ActionError, psycopg.Error, OSError):
             await self._read_state()
             if not self._instance.keeps_logical_slots:
                 await remove_settings(self._instance, self._session)
                 await self._session.disconnect()
-                return ""
+                return
             await self._commit_waits.repair_logical_slot_settings(self._session)
             if self._role is ServiceState.PRIMARY and self._snapshots_left and self.state is not None and self.state.failover:
                 self._snapshots_left -= 1
                 await self._session.rows("SELECT pg_log_standby_snapshot()")
-        return ""
 
     async def _read_state(self) -> None:
         slots, setting = (await self._session.rows(_STATE_QUERY))[0]
@@ -81,5 +83,4 @@ class LogicalSlotKeeper:
         self.state = state
 
     async def close(self) -> None:
-        await self._poller.close()
         await self._session.disconnect()

@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import re
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -68,19 +68,13 @@ class _PostmasterGone(Exception):
 
 
 class PostgresReader:
-    """Reads the status of the local instance. `background_warning` returns a warning from the slower background checks, or ""."""
+    """Reads the status of the local instance."""
 
-    def __init__(
-        self,
-        instance: PostgresInstance,
-        upstreams: Mapping[str, Upstream],
-        background_warning: Callable[[PostgresFacts], str],
-        clock: Clock | None = None,
-    ) -> None:
+    def __init__(self, instance: PostgresInstance, upstreams: Mapping[str, Upstream], clock: Clock | None = None) -> None:
         self._instance = instance
         self._data_dir = instance.data_dir
         self._nodes = {(upstream.host, upstream.port): name for name, upstream in upstreams.items()}
-        self._background_warning = background_warning
+        self.last_facts: PostgresFacts | None = None
         self._clock = clock or SystemClock()
         self.streams = Streams((instance.node, *upstreams), {})
         self._connection: Connection | None = None
@@ -330,6 +324,7 @@ class PostgresReader:
         stalled_s = self._wal_stall_s(facts)
         stall = WAL_HUNG if stalled_s >= WAL_STALL_S else disk_problem
         cause, refusal = self._refusal(facts, files, stalled_s)
+        self.last_facts = facts
         return ServiceView(
             state=ServiceState.STANDBY if facts.in_recovery else ServiceState.PRIMARY,
             sentence="running read-only" if facts.in_recovery else "accepts writes",
@@ -364,7 +359,6 @@ class PostgresReader:
             replay_lag_bytes=None if facts.replayed_lsn is None else max(0, facts.lsn - facts.replayed_lsn),
             is_delayed=facts.replays_late,
             restart_reason=must_restart,
-            warning=self._background_warning(facts),
             unknown_replicas=streams.unexpected_replicas(facts.replicas),
             last_write_wall_s=self._last_write_wall_s(facts, Position(timeline, facts.lsn)),
         )

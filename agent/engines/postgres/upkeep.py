@@ -17,9 +17,9 @@ from actions.postgres.replication import drop_abandoned_slots
 from actions.postgres.session import PostgresSession
 from actions.postgres.sync_names import CommitWaits
 from agent.decision.view import ServiceState, ServiceView
-from agent.toolkit.background_poller import BackgroundPoller
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.restarting import repeat
 from agent.toolkit.threads import in_thread
 
 RELOAD_TIMEOUT_S = 1.0
@@ -46,20 +46,21 @@ class Upkeep:
         self._clock = clock
         self._session = PostgresSession(instance)
         self._certificates = CertificateRenewal(instance)
-        self._poller = BackgroundPoller((self._run,), clock)
+        self._due = asyncio.Event()
         self._view = ServiceView(ServiceState.UNKNOWN)
         self._timeline_seen: tuple[int, Instant] | None = None
         """The primary's timeline, and when it was first seen."""
         self._checkpointed_timeline = 0
 
+    def start(self) -> asyncio.Task[None]:
+        return repeat(self._run, "maintain Postgres", self._due)
+
     def observe(self, view: ServiceView) -> None:
-        """Record a poll of the server, and start the work that is due."""
+        """Record a poll of the server, and wake the loop if there is new work."""
         has_changed = (view.state, view.upstream, view.receiving) != (self._view.state, self._view.upstream, self._view.receiving)
         self._view = view
-        if view.state is ServiceState.PRIMARY or view.receiving:
-            if has_changed or self._timeline_to_checkpoint():
-                self._poller.poll_soon()
-            self._poller.latest_problem()
+        if has_changed or self._timeline_to_checkpoint():
+            self._due.set()
 
     def _timeline_to_checkpoint(self) -> int:
         """Return the new primary's timeline if an absent member may be waiting for a checkpoint on it, or else 0.
@@ -78,11 +79,12 @@ class Upkeep:
         may_occupy_checkpointer = self._instance.is_strict or connected.issuperset(view.sync_names)
         return view.position.timeline if is_member_absent and may_occupy_checkpointer else 0
 
-    async def _run(self) -> str:
-        work = self._maintain_primary if self._view.state is ServiceState.PRIMARY else self._maintain_standby
+    async def _run(self) -> None:
         with contextlib.suppress(ActionError, psycopg.Error, OSError):
-            await work()
-        return ""
+            if self._view.state is ServiceState.PRIMARY:
+                await self._maintain_primary()
+            elif self._view.receiving:
+                await self._maintain_standby()
 
     async def _maintain_primary(self) -> None:
         await self._session.disconnect()  # which drops the temporary slot that it had as a standby
@@ -125,5 +127,4 @@ class Upkeep:
         return (await in_thread(shutil.disk_usage, self._instance.data_dir / "pg_wal")).free
 
     async def close(self) -> None:
-        await self._poller.close()
         await self._session.disconnect()

@@ -44,12 +44,13 @@ from agent.engines.redis.inventory import read_inventory
 from agent.engines.redis.reader import RedisReader, server_of
 from agent.engines.redis.resync import ResyncForecast
 from agent.engines.redis.runtime_changes import read_changes, read_edits, reapply, record_rewrite, record_start
-from agent.toolkit.background_poller import BackgroundPoller
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.polling import Polling
 from agent.toolkit.reloading_files import FileSignature, signature_of
+from agent.toolkit.restarting import repeat
 from agent.toolkit.system.redis_programs import find_server_program
 from agent.toolkit.threads import in_thread
+from agent.toolkit.waiting import cancel_and_wait
 from agent.watchdog.deadline import TargetKind
 from checks.network import ProbeFailed, Reason
 from checks.redis.commands import Server, execute_once
@@ -113,10 +114,11 @@ class RedisAdapter:
         self._inventory: Inventory | None = None
         self._certificates = CertificateRenewal(instance)
         self._resync = ResyncForecast(instance, SystemClock())
-        self._background_checks = BackgroundPoller((self._read_inventory,), SystemClock())
+        self._inventory_due = asyncio.Event()
         self._config_files: tuple[Path, ...] = (instance.config_file,)
         self._config_signature: FileSignature | None = None
-        self._file_watch = BackgroundPoller((self._watch_files,), SystemClock(), FILE_POLL_S)
+        self._is_responding = False
+        self._loops: list[asyncio.Task[None]] = []
 
     @property
     def data_dir(self) -> Path:
@@ -130,16 +132,27 @@ class RedisAdapter:
 
     async def read(self, timeout_s: float) -> ServiceView:
         view = await self._reader.read(timeout_s)
-        if view.state in (ServiceState.PRIMARY, ServiceState.STANDBY):
-            self._background_checks.latest_problem()
-            self._file_watch.latest_problem()
+        is_responding = view.state in (ServiceState.PRIMARY, ServiceState.STANDBY)
+        if is_responding != self._is_responding:
+            self._is_responding = is_responding
+            self._inventory_due.set()
+        if is_responding:
             view = replace(view, inventory=self._inventory)
         elif view.state is ServiceState.DOWN:
             self._inventory = None
-            self._background_checks.poll_soon()
         return view if self._copying is None else replace(view, rebuild=RebuildProgress(*self._copying.progress))
 
-    async def _read_inventory(self) -> str:
+    def start_upkeep(self) -> None:
+        self._loops = [
+            repeat(self._examine, "examine Redis", self._inventory_due),
+            repeat(self._watch_files, "watch the files of Redis", interval_s=FILE_POLL_S),
+        ]
+
+    async def _examine(self) -> None:
+        if self._is_responding:
+            await self._read_inventory()
+
+    async def _read_inventory(self) -> None:
         inventory = await read_inventory(self._instance.local, self._peer_key_file)
         has_old_binary = await in_thread(runs_old_binary, self.main_pid(), self._instance.program)
         warning = "" if inventory is None else await self._resync.warning()
@@ -150,15 +163,13 @@ class RedisAdapter:
             inventory = replace(inventory, pending_restart=edits.pending, edits_problem=problem)
         self._inventory = None if inventory is None else replace(inventory, switchover_warning=warning, has_old_binary=has_old_binary)
         await self._certificates.reload_if_changed()
-        return ""
 
-    async def _watch_files(self) -> str:
+    async def _watch_files(self) -> None:
         """Read the inventory again after an edit, because `restart --pending` may follow at once."""
         signature = await in_thread(signature_of, self._config_files)
         if signature != self._config_signature:
             self._config_signature = signature
-            self._background_checks.poll_soon()
-        return ""
+            self._inventory_due.set()
 
     def main_pid(self) -> int | None:
         return self._reader.server.main_pid()
@@ -204,7 +215,7 @@ class RedisAdapter:
         await action.apply(guard)
         if not was_running:
             await record_start(self._instance)
-            self._background_checks.poll_soon()
+            self._inventory_due.set()
 
     async def runtime_changes(self) -> RuntimeChanges:
         await self._read_inventory()
@@ -313,7 +324,7 @@ class RedisAdapter:
         await action.apply(guard)
         if not has_edits:
             await in_thread(record_rewrite, self._instance)
-            self._background_checks.poll_soon()
+            self._inventory_due.set()
 
     async def promote(
         self, sync_names: tuple[str, ...] | None, promotions: tuple[Promotion, ...], guard: Guard, *, may_start_alone: bool = False
@@ -344,8 +355,7 @@ class RedisAdapter:
             raise ActionError("Redis does not support synchronous replication: it acknowledges a write before any replica has it")
 
     async def close(self) -> None:
-        await self._background_checks.close()
-        await self._file_watch.close()
+        await cancel_and_wait(*self._loops)
         await self._reader.close()
 
 

@@ -19,6 +19,7 @@ from agent.configuration.sections.instances import Sentinel
 from agent.coordination.intents import StoredIntent
 from agent.decision.command import IntentOutcome
 from agent.decision.event_kind import EventKind
+from agent.decision.findings import Finding
 from agent.decision.situation import SentinelSituation
 from agent.decision.view import EndpointView, IntentKind, RedisAccess, VipView
 from agent.engines.sentinel.names import MemberNames
@@ -232,15 +233,15 @@ class SentinelLoop:
             self._endpoints,
             loss,
             self.servers.access,
-            "" if self.follower.endpoints is None else self.follower.endpoints.lasting_problem(),
+            () if self.follower.endpoints is None else self.follower.endpoints.faults(),
         )
 
-    def status(self) -> GroupStatus:
+    def status(self, preconditions: tuple[Finding, ...] = ()) -> GroupStatus:
         """Return the group's status as this node sees it now."""
         snapshot = self._snapshot()
         now = self._clock.now()
         self._writes = next_availability(self._writes, writes_of(snapshot, now))
-        return status_of(snapshot, self._writes, now)
+        return status_of(snapshot, self._writes, now, preconditions)
 
     def access(self) -> dict[str, RedisAccess]:
         return access_of(self._snapshot())

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
+from agent.decision.findings import Finding, Source, warning
 from agent.decision.view import EndpointView, RedisAccess, ServiceState, VipState, VipView
 from agent.engines.sentinel.rules import PollOutcome, RedisView, SentinelView, Verdict, newest_view, rank_members
 from agent.reporting.explanation import Explanation, RuleHeld
-from agent.reporting.group_status import endpoint_warnings
 from agent.reporting.status import FenceStatus, GroupStatus, MemberStatus, Role, SentinelStatus, VipStatus, WritesStatus
 from agent.reporting.usable_roles import UsableRoles
 from agent.reporting.verdict import with_verdict
@@ -36,11 +36,11 @@ class SentinelSnapshot:
     """Why a switchover from the current master would lose writes, and the remedy."""
     access: Mapping[str, RedisAccess] = field(default_factory=dict)
     """The ACL users and modules of each server, by address."""
-    endpoint_problem: str = ""
-    """The lasting problem of a DNS record or proxy. Only the master's host knows it."""
+    route_faults: tuple[Finding, ...] = ()
+    """The lasting problems of DNS records and proxies. Only the master's host knows them."""
 
 
-def status_of(snapshot: SentinelSnapshot, writes: WriteAvailability, now: Instant) -> GroupStatus:
+def status_of(snapshot: SentinelSnapshot, writes: WriteAvailability, now: Instant, preconditions: tuple[Finding, ...] = ()) -> GroupStatus:
     """Return the group's part of the status document."""
     verdict = snapshot.verdict
     status = GroupStatus(
@@ -66,16 +66,16 @@ def status_of(snapshot: SentinelSnapshot, writes: WriteAvailability, now: Instan
         sentinels=tuple(_sentinel_status(view, verdict, now) for view in snapshot.views),
         writes=WritesStatus(writes.accepts_writes, writes.node, max(0.0, observer_elapsed_s(writes.since, now)), writes.sentence),
         heirs=rank_members(snapshot.views, verdict.choice, snapshot.members)[0],
-        warnings=tuple(_warnings(snapshot)),
+        findings=(*_warnings(snapshot), *snapshot.route_faults, *preconditions),
         switchover_loses_writes=bool(snapshot.switchover_loss),
     )
     return with_verdict(status, snapshot.node)
 
 
-def _warnings(snapshot: SentinelSnapshot) -> Iterator[str]:
+def _warnings(snapshot: SentinelSnapshot) -> Iterator[Finding]:
     if snapshot.switchover_loss:
-        yield f"a switchover loses about 10 s of acknowledged writes, because {snapshot.switchover_loss}"
-    yield from endpoint_warnings(snapshot.endpoints)
+        sentence = f"a switchover loses about 10 s of acknowledged writes, because {snapshot.switchover_loss}"
+        yield warning(Source.GROUP, "switchover_loses_writes", sentence, node=snapshot.node)
 
 
 def access_of(snapshot: SentinelSnapshot) -> dict[str, RedisAccess]:
@@ -135,8 +135,6 @@ def _member_status(snapshot: SentinelSnapshot, node: str, redis: RedisView | Non
     is_leader = node == snapshot.verdict.leader
     local_vips = snapshot.vips if node == snapshot.node else ()
     problem = _problem(redis, local_vips, is_leader=is_leader, has_leader=snapshot.verdict.leader is not None)
-    if not problem and node == snapshot.node:
-        problem = snapshot.endpoint_problem
     is_linked = redis is not None and redis.is_linked and not redis.is_down
     return MemberStatus(
         name=node,
@@ -204,7 +202,6 @@ def explanation_of(snapshot: SentinelSnapshot) -> Explanation:
         heirs=order,
         rejected=tuple(sorted(rejected.items())),
         blocking=verdict.obstacles,
-        warnings=tuple(_warnings(snapshot)),
     )
 
 

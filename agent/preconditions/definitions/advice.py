@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from functools import partial
 
+from agent.decision.findings import Source
 from agent.decision.group import Durability, FenceLayer
 from agent.decision.severity import Severity
 from agent.preconditions.definition import Context, Observation, Scope, failed, precondition
 from agent.reporting.check_verdicts import backup_verdict
-from agent.reporting.status import GroupStatus, Level, StatusDocument
+from agent.reporting.findings import merged
+from agent.reporting.status import GroupStatus, Level, StatusDocument, Verdict
+from agent.reporting.verdict import step_for
 
 MIN_VOTERS = 3
 _ENGINES_WITH_DATA = frozenset({"postgres", "redis"})
@@ -129,7 +133,7 @@ def watchdog_running(context: Context) -> Iterator[Observation]:
     """The watchdog of every member responds."""
     for document in _documents(context):
         if document.watchdog is not None and not document.watchdog.alive:
-            yield failed(document.node, f"the watchdog on {document.node} is not responding")
+            yield failed(document.node, f"the watchdog on {document.node} is not responding", node=document.node)
 
 
 @_in_status(consequence="it may fence late on an overloaded host", remedy="Run it with the shipped systemd unit (docs/safety.md#fencing)")
@@ -138,7 +142,7 @@ def watchdog_privileges(context: Context) -> Iterator[Observation]:
     for document in _documents(context):
         protections = document.watchdog.protections if document.watchdog is not None and document.watchdog.alive else {}
         if missing := [f"{name} ({state})" for name, state in protections.items() if not state.startswith("yes")]:
-            yield failed(document.node, f"the watchdog on {document.node} has no {', no '.join(missing)}")
+            yield failed(document.node, f"the watchdog on {document.node} has no {', no '.join(missing)}", node=document.node)
 
 
 @_in_status(
@@ -152,7 +156,7 @@ def kernel_fence(context: Context) -> Iterator[Observation]:
         for group in document.groups:
             if group.fences.kernel_problem and FenceLayer.KERNEL not in group.fences.standing:
                 sentence = f"{document.node} has no kernel fence ({group.fences.kernel_problem})"
-                yield failed(f"{group.name}/{document.node}", sentence, group=group.name)
+                yield failed(f"{group.name}/{document.node}", sentence, group=group.name, node=document.node)
 
 
 @_in_status(
@@ -168,16 +172,25 @@ def failover_candidate(context: Context) -> Iterator[Observation]:
             yield failed(group.name, "; ".join(group.blocking), remedy=f"Run: quorate explain {group.name}", group=group.name)
 
 
+def _group_verdicts(group: GroupStatus, node: str) -> Iterator[Verdict | None]:
+    """Yield a verdict for each fault of a degraded group, except those that `doctor` lists under another topic."""
+    faults = [finding for finding in merged(group.findings) if finding.degrades]
+    if group.verdict is None or group.verdict.level is not Level.FAIR or (not faults and group.failover_possible):
+        yield group.verdict
+        return
+    for finding in faults:
+        if finding.source in (Source.ROUTE, Source.SERVER) or (finding.source == Source.MEMBER and group.failover_possible):
+            yield (
+                group.verdict if finding is faults[0] else replace(group.verdict, why=finding.problem, step=step_for(finding, group, node))
+            )
+
+
 @_in_status(consequence="", remedy="Run: quorate status")
 def health(context: Context) -> Iterator[Observation]:
     """`quorate status` shows no problem with a group, a backup or a check."""
     documents = _documents(context)
     verdicts = [backup_verdict(backup) for document in documents for backup in document.backups]  # only a group's nodes report them
-    for group, _ in _groups(context):
-        verdict = group.verdict
-        is_listed = verdict is not None and (not group.failover_possible or any(verdict.why == found.problem for found in group.findings))
-        if verdict is not None and not (verdict.level is Level.FAIR and is_listed):
-            verdicts.append(verdict)
+    verdicts += (verdict for group, document in _groups(context) for verdict in _group_verdicts(group, document.node))
     verdicts += documents[0].check_verdicts if documents else ()  # each has the checks of all nodes
     for verdict in verdicts:
         if verdict is not None and verdict.level is not Level.GOOD:
@@ -193,7 +206,7 @@ def status_warning(context: Context) -> Iterator[Observation]:
             sentence = f"node {document.node}: {problem}"
             yield failed(sentence, sentence, remedy=f"See the agent's log on {document.node}")
     for group, _ in _groups(context):
-        listed = {finding.line for finding in group.findings}
+        listed = {finding.line for finding in (*group.findings, *merged(group.findings)) if finding.source == Source.PRECONDITION}
         yield from (failed(f"{group.name}/{warning}", warning, group=group.name) for warning in group.warnings if warning not in listed)
 
 

@@ -152,11 +152,10 @@ async def etcd_servers(context: Context) -> AsyncIterator[Observation]:
     Severity.INFO,
     consequence="anyone who can reach it can cause a failover",
     remedy="Enable authentication, or require client certificates (docs/etcd.md#users-and-tls)",
-    applies=lambda context: (etcd := context.configuration.coordination.etcd) and etcd.cert is None,
 )
 async def etcd_authentication(context: Context) -> AsyncIterator[Observation]:
-    """The etcd cluster requires a password, unless the agents have a client certificate."""
-    for observation in await coordinator.open_clusters(context, EtcdCoordinator, "password"):
+    """The etcd cluster requires a password or a client certificate."""
+    for observation in await coordinator.open_clusters(context, EtcdCoordinator, "password or client certificate"):
         yield observation
 
 

@@ -15,7 +15,7 @@ from agent.configuration.routing import applies_in, site_of_node, vips_of
 from agent.decision.election.fitness import planned_change
 from agent.decision.findings import FindingState
 from agent.decision.severity import Severity
-from agent.preconditions.definition import Context, Observation, Scope, failed, passed, precondition, unknown
+from agent.preconditions.definition import Context, Observation, Scope, failed, passed, precondition, unknown, untestable
 from agent.routing.endpoint_builder import build_endpoints, local_leader
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
@@ -52,7 +52,9 @@ class _Route:
 def _has_routes(context: Context) -> bool:
     site = site_of_node(context.configuration, context.group, context.node)
     entries = (
-        entry for entry in context.group.follows_leader if entry.hook is None and (entry.vip is None or entry.vip.mode is Mode.CLOUD)
+        entry
+        for entry in context.group.follows_leader
+        if entry.hook is None and (entry.vip is None or entry.vip.mode in (Mode.CLOUD, Mode.EXEC))
     )
     return any(options is not None and applies_in(site, options) for entry in entries for _, options in entry)
 
@@ -87,11 +89,7 @@ def _build_routes(context: Context) -> list[_Route]:
     requests = sum(map(_requests_per_round, groups), Counter[str]())
     endpoints = build_endpoints(context.group_name, context.group, site_of_node(context.configuration, context.group, context.node))
     kinds = ((endpoint, getattr(endpoint, "kind", "")) for endpoint in endpoints)
-    return [
-        _Route(endpoint, INTERVAL_S * max(1, requests[kind] / REQUESTS_PER_INTERVAL))
-        for endpoint, kind in kinds
-        if kind != Mode.EXEC  # the commands have no dry run
-    ]
+    return [_Route(endpoint, INTERVAL_S * max(1, requests[kind] / REQUESTS_PER_INTERVAL)) for endpoint, kind in kinds]
 
 
 def _requests_per_round(group: Group) -> Counter[str]:
@@ -110,7 +108,9 @@ async def _observe(endpoint: AnyEndpoint, candidate: Leader) -> Observation:
                 await endpoint.verify_access(candidate)
             except ActionTimeout:  # before a planned change, a single failure refuses it
                 await endpoint.verify_access(candidate)
-    except (AccessUnknown, RateLimited) as error:
+    except AccessUnknown as error:
+        return untestable(endpoint.name, f"{candidate.node} cannot test {endpoint.name} ({error})")
+    except RateLimited as error:
         return unknown(endpoint.name, f"{candidate.node} cannot test {endpoint.name} ({error})")
     except (ActionError, TimeoutError) as error:
         reason = str(error) or f"no response within {TIMEOUT_S:g} s"

@@ -19,7 +19,17 @@ from agent.configuration.sections.instances import Redis, Service
 from agent.decision.election.fitness import planned_change
 from agent.decision.findings import FindingState
 from agent.decision.severity import Severity
-from agent.preconditions.definition import DEFAULT_INTERVAL_S, Context, Observation, Scope, failed, passed, precondition, unknown
+from agent.preconditions.definition import (
+    DEFAULT_INTERVAL_S,
+    Context,
+    Observation,
+    Scope,
+    failed,
+    passed,
+    precondition,
+    unknown,
+    untestable,
+)
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.system import capabilities
 from agent.toolkit.text import reason_of
@@ -103,13 +113,13 @@ def _link_observation(node: str, address: Address, options: Vip, link: Link | No
     if link is not None and link.is_up:
         return passed(subject) if link.has_carrier else failed(subject, f"{node} has no carrier on {link.name} for the VIP {address}")
     if options.mode is Mode.EXEC:
-        return unknown(subject, f"{options.interface} is not up on {node}, but the command `up` may attach it")
+        return untestable(subject, f"{options.interface} is not up on {node}, but the command `up` may attach it")
     if link is not None:
         return failed(subject, f"the interface {link.name} for the VIP {address} is down on {node}")
     if options.interface is not None:
         return failed(subject, f"{node} has no interface {options.interface} for the VIP {address}")
     sentence = f"{node} has no interface in the network of the VIP {address}"
-    return unknown(subject, f"{sentence}; set `interface`") if options.mode is Mode.KEEPALIVED else failed(subject, sentence)
+    return untestable(subject, f"{sentence}; set `interface`") if options.mode is Mode.KEEPALIVED else failed(subject, sentence)
 
 
 @precondition(

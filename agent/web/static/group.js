@@ -80,17 +80,7 @@ function problems(group) {
   } else if (wait) messages.push(`No response from synchronous standby ${wait.standbys.join(", ")} for ${lasting(wait.silent_s)}.`);
   for (const name of group.left_out ?? [])
     messages.push(`${name} was assumed down in a recovery, and does not vote until its agent is back.`);
-  for (const member of group.members) {
-    for (const vip of member.routes) if (vip.state === "conflict") messages.push(`${member.name}: ${vip.sentence}.`);
-    for (const endpoint of member.signposts)
-      if (endpoint.sentence && !endpoint.here) messages.push(`${member.name}: ${endpoint.name}: ${endpoint.sentence}.`);
-  }
-  for (const finding of group.findings ?? []) {
-    const problem = [finding.sentence, finding.consequence].filter(Boolean).join(", so ");
-    if (finding.state === "failed" && finding.severity === "critical" && problem !== group.verdict?.why)
-      messages.push(`${[problem, finding.remedy].filter(Boolean).join(". ")}.`);
-  }
-  return [...new Set(messages)];
+  return [...messages, ...(group.problems ?? []).map((problem) => `${problem}.`)];
 }
 
 function buttons(group) {

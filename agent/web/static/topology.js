@@ -39,7 +39,7 @@ function memberOf(member, group) {
 
 // The member's own agent may not yet have reported what the others see.
 function problemOf(member, writes) {
-  return member.healthy && writes?.taken === false && writes.node === member.name ? writes.sentence : member.problem;
+  return member.healthy && writes?.taken === false && writes.node === member.name ? writes.sentence : member.summary || member.problem;
 }
 
 function titleOf(member, group, isSync) {

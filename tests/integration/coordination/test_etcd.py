@@ -349,6 +349,7 @@ async def test_client_certificate_is_used_and_one_that_etcd_refuses_is_explained
         assert (await asyncio.wait_for(waiting, 30)).index == index
         with pytest.raises(CoordinationError):
             await put(connect(*etcd.urls, tls=Tls(tls.ca)), KEY)
+        assert not await waiter.is_readable_anonymously()
 
         etcd.add_user("quorate", "secret", "quorate")
         etcd.enable_authentication()

@@ -59,6 +59,7 @@ async def pair(request: pytest.FixtureRequest) -> AsyncIterator[Pair]:
         adapters = PostgresAdapter(a.instance, {"b": b.upstream}, 1.0), PostgresAdapter(b.instance, {"a": a.upstream}, 1.0)
         for adapter in adapters:
             stack.push_async_callback(adapter.close)
+            adapter.start_upkeep()
         yield Pair(a, b, *adapters)
 
 
@@ -257,5 +258,6 @@ async def test_differing_redis_settings_are_reported(redis_binary: Path) -> None
             a, b = (RedisAdapter(server.instance, {}, {}, 1.0) for server in (redis, other))
             for service in (a, b):
                 stack.push_async_callback(service.close)
+                service.start_upkeep()
                 await service.start(redis.guard)
             assert differing_settings(await inventories_of(a=a, b=b)) == {"maxmemory-policy": {"a": "noeviction", "b": "allkeys-lru"}}

@@ -34,7 +34,7 @@ async def wait_for_state(reader, state, timeout_s=60.0):
 async def test_unresponsive_postgres_counts_as_busy_only_while_it_is_working():
     with new_server(oldest_and_newest()[0]) as server:
         server.start()
-        reader = PostgresReader(instance_of(server, "n1"), {}, lambda _: "")
+        reader = PostgresReader(instance_of(server, "n1"), {})
         await wait_for_state(reader, ServiceState.PRIMARY)
         query = asyncio.ensure_future(asyncio.to_thread(server.psql, ENDLESS_QUERY))
         find_query_pid = f"SELECT pid FROM pg_stat_activity WHERE query = '{ENDLESS_QUERY}' AND state = 'active'"  # noqa: S608 (a constant)
@@ -56,7 +56,7 @@ async def is_busy(reader, *, expected):
 
 async def test_restore_counts_as_pending_while_a_recovery_target_is_set_and_quorate_has_not_started_the_server():
     with new_server(oldest_and_newest()[0], settings={"restore_command": "false"}) as server:
-        reader = PostgresReader(instance_of(server, "n1"), {}, lambda _: "")
+        reader = PostgresReader(instance_of(server, "n1"), {})
         (server.data_dir / "recovery.signal").touch()
         assert (await wait_for_state(reader, ServiceState.DOWN)).pending_restore == ""
         with (server.data_dir / "postgresql.auto.conf").open("a") as file:
@@ -82,7 +82,7 @@ def blocked(path):
 async def test_killed_primary_keeps_its_last_position_while_its_control_file_cannot_be_read():
     with new_server(oldest_and_newest()[0]) as server:
         server.start()
-        reader = PostgresReader(instance_of(server, "n1"), {}, lambda _: "")
+        reader = PostgresReader(instance_of(server, "n1"), {})
         primary = await wait_for_state(reader, ServiceState.PRIMARY)
         server.kill()
         with blocked(server.data_dir / "global" / "pg_control"):

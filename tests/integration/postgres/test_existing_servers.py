@@ -211,6 +211,7 @@ async def test_the_slot_of_a_node_that_left_the_group_is_dropped(pair: Pair) -> 
     for node in ("b", "left"):
         a.server.psql(f"SELECT pg_create_physical_replication_slot('{slot_name(node)}', true)")
     service = PostgresAdapter(a.instance, {"b": b.upstream}, 2.0)
+    service.start_upkeep()
 
     async def slots() -> str:
         await service.read(5.0)

@@ -43,6 +43,7 @@ class Trio:
         upstreams = {other.instance.node: other.upstream for other in (self.a, self.b, self.c) if other is not node}
         service = PostgresAdapter(replace(node.instance, **changes), upstreams, 2.0)
         self.stack.push_async_callback(service.close)
+        service.start_upkeep()
 
         self.stack.callback(asyncio.create_task(repeat_async(lambda: service.read(WAIT_LIMIT_S))).cancel)
         return service

@@ -83,6 +83,7 @@ class Node:
         adapter = postgres_service(self.configuration(parameters, rules), "main", "a")
         adapter.ask_other_nodes = self.no_other_node
         self.adapters.append(adapter)
+        adapter.start_upkeep()
         return adapter
 
     async def no_other_node(self) -> LoginResults:

@@ -43,6 +43,7 @@ class Pair:
         other = self.b if node.server is self.a.server else self.a
         service = PostgresAdapter(node.instance, {other.instance.node: other.upstream}, 2.0)
         self.stack.push_async_callback(service.close)
+        service.start_upkeep()
         return service
 
     async def wait_until_archived(self, node: Member) -> None:

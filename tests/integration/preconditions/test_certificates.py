@@ -20,7 +20,7 @@ from agent.preconditions.definitions.certificate_files import certificate_files
 from agent.preconditions.definitions.consul import consul_certificate
 from agent.preconditions.definitions.postgres_certificate import postgres_certificate
 from agent.preconditions.definitions.redis_certificate import redis_certificate
-from agent.toolkit import background_poller
+from agent.toolkit import restarting
 from tests.lab.servers.consul.consul import Tls, loopback_cluster
 from tests.plugins.left_out import require_part
 from tests.polling import WAIT_LIMIT_S, eventually_async
@@ -95,6 +95,7 @@ async def assert_renewal(precondition: Precondition, context: Context, directory
     cast("ShiftedClock", context.clock).shift_s += 600
     assert await findings(precondition, context) == {"served": "critical", str(directory / "server.crt"): "warning"}
     service = service_of(context.configuration, "main", "n1")  # type: ignore[operator]
+    service.start_upkeep()
 
     async def reports(expected: dict[str, str]) -> bool:
         await service.read(WAIT_LIMIT_S)
@@ -111,7 +112,7 @@ async def assert_renewal(precondition: Precondition, context: Context, directory
 @pytest.mark.slow
 @pytest.mark.extended
 async def test_postgres_loads_a_renewed_certificate(postgres_bin: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(background_poller, "POLL_INTERVAL_S", 0.5)
+    monkeypatch.setattr(restarting, "UPKEEP_INTERVAL_S", 0.5)
     with PostgresServer(bin_dir=postgres_bin) as server:
         initdb_with_tls(server, CA)
         issue(server.data_dir, 1)
@@ -139,7 +140,7 @@ async def test_postgres_loads_a_renewed_certificate(postgres_bin: Path, monkeypa
 @pytest.mark.slow
 @pytest.mark.extended
 async def test_redis_loads_a_renewed_certificate(redis_binary: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(background_poller, "POLL_INTERVAL_S", 0.5)
+    monkeypatch.setattr(restarting, "UPKEEP_INTERVAL_S", 0.5)
     issue(tmp_path, 1)
     files = {"tls-cert-file": "server.crt", "tls-key-file": "server.key", "tls-ca-cert-file": "ca.pem"}
     settings = {"tls-auth-clients": "no", **{name: str(tmp_path / file) for name, file in files.items()}}

@@ -32,6 +32,7 @@ async def agent(redis_binary: Path) -> AsyncIterator[tuple[RedisMember, RedisAda
         (redis.folder / "memory.conf").write_text("maxmemory 50mb\n")
         append(redis, f"{LINES}include {redis.folder}/mem*.conf")
         adapter = RedisAdapter(redis.instance, {}, {}, 1.0)
+        adapter.start_upkeep()
         yield redis, adapter
         await adapter.close()
 
@@ -108,6 +109,7 @@ async def test_rewrite_of_a_replica_that_follows_is_no_edit(redis_binary: Path) 
         await primary.do(Start(primary.instance))
         await primary.ask("REPLICAOF", "NO", "ONE")
         adapter = RedisAdapter(redis.instance, {"a": primary.upstream}, {"a": primary.instance.local}, 1.0)
+        adapter.start_upkeep()
         try:
             await adapter.start(redis.guard)
             await adapter.follow("a", redis.guard)

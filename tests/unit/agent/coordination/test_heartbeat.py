@@ -8,7 +8,7 @@ from dataclasses import MISSING, fields
 import pytest
 
 from agent.coordination.heartbeat import Heartbeat, decode_heartbeat, encode_heartbeat
-from agent.decision.findings import Finding
+from agent.decision.findings import Finding, Source, fault
 from agent.decision.lease import Position
 from agent.decision.operator.order import Divergence, NodeEpochState
 from agent.decision.preconditions import LoginAnswer, LoginFailure, PreconditionReport
@@ -30,7 +30,8 @@ MEMBER = MemberView(
     *("pg1", Instant(0, 0), "life-1", ServiceState.STANDBY, Position(2, 7), (Branch(1, 3),), 0, "pg2", True, "74", "problem"),
     *("outdated", 3, (VipView("vip", present=False, conflicting_mac="mac", sentence="failed"),)),
     *((EndpointView("dns", 4),), (PrimarySighting("pg3", 5, 0.5),)),
-    *(("settings",), 6, Position(2, 8), 7, 8, "warning", "refusal", ("replica",), "stream", True, True, True, True, "restore", "gap"),
+    *(("settings",), 6, Position(2, 8), 7, 8, (fault(Source.SERVER, "warning", "warning"),)),
+    *("refusal", ("replica",), "stream", True, True, True, True, "restore", "gap"),
     *(False, "error", "cause", 0, Inventory(("slot",)), LogicalSlots(("slot",)), True, 9, NodeEpochState(1, 2, ("pg1",)), "order"),
     *(Divergence("diverged"), 1.5, Storage(10, 11), RebuildProgress("copy"), "0.3.0"),
     PreconditionReport(
@@ -60,7 +61,9 @@ STORED = b"""
 "consequence":"","remedy":"","since_wall_s":0.0,"member":"pg1","source":"precondition","is_pending":false}],
 "has_vip_link":false,"tested_for":"id","login_request":"own",
 "login_answers":[{"request":"other","failures":[{"purpose":"monitor login","sentence":"rejected","is_rejected":true}]}]},
-"addresses":["192.0.2.11"],"reads_recent_history":true,"is_stopping":true}
+"addresses":["192.0.2.11"],"reads_recent_history":true,"is_stopping":true,"findings":[{"name":"warning","node":"","state":"failed",
+"severity":"critical","group":"","subject":"","sentence":"warning","consequence":"","remedy":"","since_wall_s":0.0,"member":"",
+"source":"server","is_pending":false}]}
 """
 
 
@@ -69,6 +72,11 @@ def test_every_field_is_stored_under_its_released_key() -> None:
     assert [field.name for field in fields(MemberView) if getattr(MEMBER, field.name) == field.default] == ["has_duplicate_name"]
     assert json.loads(encode_heartbeat(heartbeat)) == json.loads(STORED)
     assert decode_heartbeat("pg1", STORED) == heartbeat
+
+
+def test_the_warning_of_an_agent_of_0_4_0_becomes_a_finding() -> None:
+    released = {key: value for key, value in json.loads(STORED).items() if key != "findings"}
+    assert decode_heartbeat("pg1", json.dumps(released).encode()).member == MEMBER
 
 
 def test_omitted_fields_have_the_defaults_of_every_release() -> None:

@@ -5,6 +5,7 @@ from dataclasses import replace
 from agent.coordination.coordinator import Snapshot
 from agent.coordination.reading import ObservedTimes, read_group
 from agent.coordination.values import ConsentValue, VoteValue, encode
+from agent.decision.findings import STARTING
 from agent.decision.lease import (
     Position,
     Receipt,
@@ -98,7 +99,7 @@ def test_every_change_except_an_advancing_lsn_is_published_at_once() -> None:
 
 def test_only_volatile_fields_wait_for_the_next_decision_and_heartbeat() -> None:
     assert {*ServiceView.__slots__, *MemberView.__slots__} >= VOLATILE_FIELDS
-    busy = replace(STANDBY, replay_lag_bytes=7, last_write_wall_s=1.0, storage=Storage(1, 2), warning="3 s behind")
+    busy = replace(STANDBY, replay_lag_bytes=7, last_write_wall_s=1.0, storage=Storage(1, 2), findings=(STARTING,))
     for compared in (decision_inputs, urgent_heartbeat_fields):
         assert compared(STANDBY) == compared(busy) != compared(replace(busy, is_append_only=True))
     key = member_key(GROUP, "pg2")

@@ -138,7 +138,7 @@ def test_unneeded_remediations_check_events_and_unsubscribed_events_are_not_noti
 
 def test_only_a_check_that_is_gone_is_withdrawn() -> None:
     """The status of the backups is missing until a starting agent has loaded its jobs."""
-    selected = {condition.key for condition in unknown_backup_conditions(document(), ["main"])}
+    selected = {condition.key: condition for condition in unknown_backup_conditions(document(), ["main"])}
     notified = ("check.changed/main-backup", "check.changed/web", "group.no_writes/main")
     assert [(condition.key, condition.is_failing) for condition in withdrawn_conditions(notified, selected)] == [
         ("check.changed/web", False)

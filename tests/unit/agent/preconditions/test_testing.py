@@ -11,7 +11,7 @@ from agent.decision.findings import Finding
 from agent.decision.severity import Severity
 from agent.preconditions import testing
 from agent.preconditions.catalogue import all_preconditions
-from agent.preconditions.definition import Context, Precondition, Scope, failed, passed, unknown
+from agent.preconditions.definition import Context, Precondition, Scope, failed, passed, unknown, untestable
 from agent.preconditions.results import MAX_PUBLISHED, report_of
 from agent.toolkit.security import masking
 from tests.unit.agent.node_harness import ShiftedClock
@@ -62,6 +62,23 @@ async def test_only_a_pass_restarts_the_confirmation() -> None:
     assert await rig.run(11, BROKEN) == [("eth1", "failed")]
     assert await rig.run(12) == [("", "passed")]
     assert await rig.run(30, BROKEN) == [("eth1", "unknown")]
+
+
+@pytest.mark.parametrize("ending", [passed("eth1"), untestable("eth1", "it has no dry run")])
+async def test_a_failure_is_pending_until_it_counts_and_whenever_its_test_cannot_run(ending) -> None:
+    rig = Rig()
+    no_answer = unknown("eth1", "no answer")
+    pending = []
+    for number, item in enumerate((no_answer, BROKEN, BROKEN, OSError(), no_answer, ending, no_answer)):
+        await rig.run(11 * number, item)
+        pending.append(rig.tester.results[0].is_pending)
+    assert pending == [False, True, False, True, True, False, False]
+
+
+async def test_an_accepted_failure_is_never_pending() -> None:
+    rig = Rig("preconditions: {accept: [{name: port}]}")
+    await rig.run(0, BROKEN)
+    assert not rig.tester.results[0].is_pending
 
 
 async def test_a_failure_before_a_switchover_counts_at_once_and_is_retested_soon() -> None:

@@ -8,6 +8,7 @@ from agent.decision.group import FenceLayer
 from agent.decision.lease import LeaseState, Position
 from agent.decision.replication.durability import SyncWait
 from agent.decision.view import EndpointView, LeaseView, MemberView, ServiceState, View, VipState, VipView, VoteView
+from agent.reporting.findings import with_findings
 from agent.reporting.group_status import build_group_status, lag_bytes, position_text, sync_wait_status
 from agent.reporting.status import GroupStatus, MemberStatus, Role, SyncWaitStatus
 from agent.reporting.usable_roles import usable_roles
@@ -206,5 +207,5 @@ def test_a_node_that_cannot_write_its_heartbeat_still_knows_its_own_vip(*, prese
 def test_an_unverified_route_is_a_warning_and_no_problem() -> None:
     routes = (EndpointView("traefik db", 3, here=True, sentence="no API"), EndpointView("dns db", 3, here=False, sentence="ns2 lags"))
     view = with_member(replace(member("pg1", ServiceState.PRIMARY, 1), endpoints=routes))
-    assert build_group_status(view, "", "", "", (), NOW).warnings == ("traefik db: no API",)
+    assert with_findings(build_group_status(view, "", "", "", (), NOW)).warnings == ("traefik db: no API",)
     assert member_of(view, "pg1").healthy

@@ -100,6 +100,6 @@ def test_a_server_that_fails_to_start_is_named_in_the_next_step() -> None:
 
 def test_wrong_route_is_the_cause_and_has_its_own_step() -> None:
     route = EndpointView("dns db", 3, here=False, sentence="ns2 lags")
-    group = with_problems(HEALTHY, pg1=route.describe_problem("pg1"))
+    group = replace(HEALTHY, findings=(route.as_fault("pg1"),))
     verdict = verdict_of(replace(group, members=tuple(replace(member, signposts=(route,)) for member in group.members)), "pg2")
     assert (verdict.level, verdict.why, verdict.step) == (Level.FAIR, "pg1: dns db does not send clients to pg1 (ns2 lags)", FIX_ROUTE)

@@ -364,15 +364,15 @@ def test_route_that_is_not_right_for_30_seconds_is_a_lasting_problem(fault: dict
     broken = FakeDnsEndpoint("dns broken")
     harness = Harness(FakeDnsEndpoint("dns well"), broken)
     harness.advance(100)
-    assert harness.endpoints.lasting_problem() == "", "a standby has no routes"
+    assert harness.endpoints.faults() == (), "a standby has no routes"
     harness.point_here()
     harness.advance(105)
     vars(broken).update(fault, updated_epoch=None)
     while harness.views[1].here:
         harness.advance(0.5)
     harness.advance(29)
-    assert harness.endpoints.lasting_problem() == ""
+    assert harness.endpoints.faults() == ()
     harness.advance(1)
-    assert harness.endpoints.lasting_problem() == harness.views[1].describe_problem("pg1")
+    assert harness.endpoints.faults() == (harness.views[1].as_fault("pg1"),)
     harness.point_here(epoch=8)
-    assert harness.endpoints.lasting_problem() == "", "each epoch has its own 30 s"
+    assert harness.endpoints.faults() == (), "each epoch has its own 30 s"

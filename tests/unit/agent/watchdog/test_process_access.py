@@ -77,7 +77,7 @@ def test_hidden_postgres_is_unknown_unless_it_is_something_else(tmp_path, name, 
     with hidden_process(tmp_path, name, name) as pid:
         (tmp_path / "PG_VERSION").write_text("16\n")
         (tmp_path / "postmaster.pid").write_text(f"{pid if is_in_lock_file else 1}\n")
-        state = observe(lambda: asyncio.run(PostgresReader(server, {}, lambda _: "").read(WAIT_LIMIT_S))).state
+        state = observe(lambda: asyncio.run(PostgresReader(server, {}).read(WAIT_LIMIT_S))).state
         writable = observe(lambda: is_writable(str(tmp_path), os.geteuid()))
         assert (state, writable, is_fenced(postgres.Fence(server, PostgresSession(server), 0.1))) == expected
 

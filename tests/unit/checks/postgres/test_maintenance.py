@@ -2,7 +2,7 @@ from dataclasses import replace
 
 import pytest
 
-from checks.postgres.maintenance import MAX_RETAINED_BYTES, Holder, IdleSlot, MaintenanceFacts, maintenance_warnings
+from checks.postgres.maintenance import MAX_RETAINED_BYTES, Holder, IdleSlot, MaintenanceFacts, maintenance_findings
 
 HEALTHY_MAINTENANCE = MaintenanceFacts(
     archive_fails=False,
@@ -17,8 +17,8 @@ HEALTHY_MAINTENANCE = MaintenanceFacts(
 )
 
 
-def test_healthy_server_has_no_maintenance_warnings() -> None:
-    assert list(maintenance_warnings(HEALTHY_MAINTENANCE)) == []
+def test_healthy_server_has_no_maintenance_findings() -> None:
+    assert list(maintenance_findings(HEALTHY_MAINTENANCE)) == []
 
 
 @pytest.mark.parametrize(
@@ -35,5 +35,5 @@ def test_healthy_server_has_no_maintenance_warnings() -> None:
     ],
 )
 def test_each_impending_problem_causes_one_warning(facts: MaintenanceFacts, expected: str) -> None:
-    (warning,) = maintenance_warnings(facts)
+    (warning,) = (finding.sentence for finding in maintenance_findings(facts))
     assert expected in warning

@@ -6,6 +6,7 @@ from rich.console import Console
 
 from agent.cli.views.status_view import history, render
 from agent.coordination.history import HistoryEntry, HistoryReason
+from agent.decision.findings import Source, fault, warning
 from agent.decision.group import FenceLayer
 from agent.decision.view import EndpointView
 from agent.reporting.status import (
@@ -152,10 +153,11 @@ def test_client_routing_and_its_problems_are_shown() -> None:
 def test_wrong_route_is_described_once_and_not_in_the_health_column() -> None:
     route = EndpointView("dns rw", 3, here=False, sentence="rw is 192.0.2.12")
     leader, *standbys = document().groups[0].members
-    leader = replace(leader, signposts=(route,), healthy=False, problem=f"{route.describe_problem('pg1')}. disk is full")
-    output = text(with_group_changes(members=(leader, *standbys)), details=False)
+    leader = replace(leader, signposts=(route,))
+    findings = route.as_fault("pg1"), fault(Source.SERVER, "disk_full", "the disk is full", node="pg1")
+    output = text(with_group_changes(members=(leader, *standbys), findings=findings), details=False)
     assert output.count("192.0.2.12") == 1
-    assert "wrong route. disk is full" in next(line for line in output.splitlines() if line.startswith("  pg1 "))
+    assert "wrong route, disk full" in next(line for line in output.splitlines() if line.startswith("  pg1 "))
 
 
 def test_open_remediations_are_shown_with_the_approve_command() -> None:
@@ -186,7 +188,7 @@ def test_history_drops_less_important_columns_on_a_narrow_screen() -> None:
 
 def test_last_errors_replay_lag_and_warnings_are_shown_as_text() -> None:
     members = tuple(replace(m, last_error=f"[bold]{m.name} failed", replay_lag_bytes=3 << 20) for m in document().groups[0].members)
-    output = text(with_group_changes(members=members, warnings=("slot [cdc] is lost",)), details=False)
+    output = text(with_group_changes(members=members, findings=(warning(Source.GROUP, "slot", "slot [cdc] is lost"),)), details=False)
     assert all(part in output for part in ("last error on pg2: [bold]pg2 failed", "3.0 MiB", "warning: slot [cdc] is lost"))
 
 

@@ -62,7 +62,6 @@ class FakeServer:
     newest_timeline: int = 0
     is_started_by_agent: bool | None = True
     settings: dict[str, int] = field(default_factory=lambda: {"max_connections": 100, "max_wal_senders": 10})
-    warning: str = ""
     drops_next_connection: bool = False
     process: subprocess.Popen[bytes] | None = None
     clock: ManualClock = field(default_factory=ManualClock)
@@ -70,7 +69,7 @@ class FakeServer:
 
     def __post_init__(self) -> None:
         upstreams = {name: Upstream(name, "127.0.0.1", 5433 if name == "pg2" else 1) for name in ("pg2", "pg3", "pg4")}
-        self.reader = PostgresReader(instance(node="pg1", data_dir=self.data_dir), upstreams, lambda _: self.warning, self.clock)
+        self.reader = PostgresReader(instance(node="pg1", data_dir=self.data_dir), upstreams, self.clock)
         for name in ("_connect", "minimum_settings"):
             setattr(self.reader, name, getattr(self, name))
 
@@ -357,13 +356,6 @@ async def test_standby_not_started_by_the_agent_must_be_restarted(
     assert bool((await server.reader.read(WAIT_LIMIT_S)).restart_reason) is must_restart
     server.answer = replace(FACTS, in_recovery=False, receiver=None)
     assert not (await server.reader.read(WAIT_LIMIT_S)).restart_reason, "a primary needs no restart"
-
-
-async def test_warning_does_not_make_the_server_unhealthy(server: FakeServer) -> None:
-    server.start()
-    server.warning = "it could not follow pg2"
-    status = await server.reader.read(WAIT_LIMIT_S)
-    assert (status.warning, status.unhealthy_reason) == ("it could not follow pg2", "")
 
 
 async def test_closed_connection_is_reopened_without_affecting_the_state(server: FakeServer) -> None:

@@ -2,6 +2,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from agent.decision.findings import WRONG_ROUTE, Source, fault
 from agent.decision.view import EndpointView, ServiceState, VipView
 from agent.engines.sentinel.rules import PollOutcome, RedisView, SentinelView, evaluate
 from agent.engines.sentinel.status import SentinelSnapshot, explanation_of, serves_of, status_of, writes_of
@@ -104,4 +105,5 @@ def test_lasting_problem_of_a_route_degrades_the_group_and_a_warning_does_not() 
     snapshot = replace(make_snapshot(), endpoints=(EndpointView("traefik db", 3, here=True, sentence="no API"),))
     unverified = group_status(snapshot)
     assert (unverified.warnings, unverified.members[0].healthy) == (("traefik db: no API",), True)
-    assert [member.problem for member in group_status(replace(snapshot, endpoint_problem="wrong")).members] == ["wrong", "", ""]
+    faults = (fault(Source.ROUTE, WRONG_ROUTE, "wrong", node="r1"),)
+    assert [member.problem for member in group_status(replace(snapshot, route_faults=faults)).members] == ["wrong", "", ""]

@@ -22,6 +22,7 @@ from agent.engines.postgres.inventory import read_inventory
 from agent.engines.postgres.reader import target_of
 from agent.engines.redis.adapter import RedisAdapter
 from agent.reporting.inventories import differing_settings
+from agent.toolkit import restarting
 from checks.base import RunLog
 from checks.network import Progress
 from checks.postgres.client import connect
@@ -73,6 +74,26 @@ async def wait_for_view(service: Service, condition: Callable[[ServiceView], obj
 
     await eventually_async(matches)
     return views[0]
+
+
+# ------------------------------------------------------------------ findings
+
+
+@pytest.mark.parametrize("pair", [{"archive_mode": "on", "archive_command": "false"}], indirect=True)
+async def test_a_fault_does_not_end_because_its_test_cannot_run(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def wait_for_findings(*expected: tuple[str, str, bool]) -> ServiceView:
+        return await wait_for_view(pair.primary, lambda view: tuple((f.name, f.state, f.is_pending) for f in view.findings) == expected)
+
+    monkeypatch.setattr(restarting, "UPKEEP_INTERVAL_S", 0.2)
+    server = pair.a.server
+    server.psql("SELECT pg_switch_wal()")
+    assert (await wait_for_findings(("archiving_failed", "failed", False))).unhealthy_reason == ""
+    server.psql("ALTER FUNCTION pg_ls_archive_statusdir RENAME TO hidden")
+    await wait_for_findings(("maintenance", "unknown", True))
+    server.psql("ALTER FUNCTION hidden RENAME TO pg_ls_archive_statusdir")
+    server.psql("ALTER SYSTEM SET archive_command = 'true'")
+    server.psql("SELECT pg_reload_conf(), pg_switch_wal()")
+    await wait_for_findings()
 
 
 # ------------------------------------------------------------------ the last error

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
+from functools import partial
 
 from agent.decision.election.candidate import shared_settings_mismatch
 from agent.decision.election.quorum import counted_votes, is_fresh
@@ -33,6 +34,9 @@ from agent.reporting.status import (
 )
 from agent.toolkit.instant import Instant, observer_elapsed_s, remaining_s
 from agent.toolkit.text import format_lsn
+
+_COPIED_FIELDS = tuple(name for name in MemberStatus.__slots__ if name in MemberView.__slots__)
+"""A reachable member's status has these from its heartbeat, unless `_member` gives them another value."""
 
 
 def position_text(position: Position) -> str:
@@ -167,7 +171,8 @@ def _member(view: View, name: str, now: Instant) -> MemberStatus:
     problem = _problem(view, member, role, leader, now)
     current = member if is_fresh(member, view.group.renew_s, now) else None
     vips, endpoints = ((), ()) if member is None else _routing(view, member, is_current=current is not None)
-    return MemberStatus(
+    copied = {} if current is None else {field: getattr(current, field) for field in _COPIED_FIELDS}
+    return partial(MemberStatus, **copied)(
         name=name,
         state=ServiceState.UNKNOWN if member is None else member.state,
         role=role,
@@ -183,9 +188,6 @@ def _member(view: View, name: str, now: Instant) -> MemberStatus:
         signposts=endpoints,
         strangers=() if member is None else member.unknown_replicas,
         last_error="" if current is None or current.last_error in problem else current.last_error,
-        replay_lag_bytes=None if current is None else current.replay_lag_bytes,
-        diverged=None if current is None else current.diverged,
-        rebuild=None if current is None else current.rebuild,
         pending_restart=() if current is None or current.inventory is None else current.inventory.pending_restart,
         has_old_binary=current is not None and current.inventory is not None and current.inventory.has_old_binary,
         site=view.group.site_of(name) or "",

@@ -39,7 +39,8 @@ function memberOf(member, group) {
 
 // The member's own agent may not yet have reported what the others see.
 function problemOf(member, writes) {
-  return member.healthy && writes?.taken === false && writes.node === member.name ? writes.sentence : member.summary || member.problem;
+  if (member.healthy && writes?.taken === false && writes.node === member.name) return writes.sentence;
+  return (!member.diverged && member.summary) || member.problem;
 }
 
 function titleOf(member, group, isSync) {

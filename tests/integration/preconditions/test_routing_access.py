@@ -168,7 +168,7 @@ async def test_group_sends_a_cloud_at_most_300_requests_an_hour(
         commands = {"address": "203.0.113.11/32", "mode": "exec", "up": ["/bin/false"], "check": ["/bin/false"]}
         member = Member({"vip": {"address": ["203.0.113.10/32", "2001:db8::64/64"], "cloud": cloud}}, {"vip": commands}, members=members)
         await member.run_for(3600)
-    assert [result.state for result in member.tester.results] == [state] * 2
+    assert [result.state for result in member.tester.results] == [state, state, "unknown"], "the commands of a VIP have no dry run"
     assert 120 <= len(api.requests) * members <= 300
 
 

@@ -37,7 +37,7 @@ class Request:
 
 async def send(label: str, request: Request, timeout_s: float) -> str:
     """Send a request with the headers from its file, and return a message. Raises ActionError unless the status is 2xx."""
-    response = await exchange(label, request, load_headers(request.headers_file), timeout_s)
+    response = await exchange(label, request, await read_headers(request.headers_file, timeout_s), timeout_s)
     if response.status not in SUCCESS_STATUSES:
         detail = as_suffix(response.text) if request.headers_file is None else ""  # a response may echo the secret headers
         raise ActionError(f"{label} returned HTTP {response.status}{detail}")

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import abc
 import asyncio
+import contextlib
 import re
 from typing import Generic, TypeVar
 
@@ -83,7 +84,7 @@ class InstanceAction(abc.ABC, Generic[ResultT]):
             raise ActionError(f"processes are still running after SIGKILL: {', '.join(map(str, remaining))}")
 
     def timeout_reason(self) -> str:
-        """Return the likely reason for a timeout, or an empty string if it is unknown."""
+        """Return the likely reason for a timeout, or an empty string if it is unknown. It may block."""
         return ""
 
     async def apply(self, guard: Guard) -> ResultT:
@@ -93,7 +94,9 @@ class InstanceAction(abc.ABC, Generic[ResultT]):
                 self.extend_deadline()
                 return await self._apply(guard)
         except TimeoutError:
-            reason = self.timeout_reason()
+            reason = ""
+            with contextlib.suppress(TimeoutError):
+                reason = await asyncio.wait_for(in_thread(self.timeout_reason), self.instance.query_timeout_s)
             raise ActionTimeout(f"{self.name} timed out after {self.timeout_s:g} s{': ' if reason else ''}{reason}") from None
         except NoProcessAccess as error:
             raise ActionError(str(error)) from None

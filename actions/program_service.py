@@ -13,6 +13,7 @@ from pathlib import Path
 
 from actions.base import ActionError, ActionTimeout
 from actions.command import inherited_environment, run_checked
+from agent.toolkit.connections import connect_to
 from agent.toolkit.polling import Polling
 from agent.toolkit.system.program import Credentials, credentials_of_user
 
@@ -55,7 +56,7 @@ async def wait_for_port(host: str, port: int, timeout_s: float) -> None:
     """Wait until the port accepts connections. Raises ActionTimeout."""
     try:
         async with asyncio.timeout(timeout_s):
-            _, writer = await Polling(None, 0.02).retry(lambda: asyncio.open_connection(host, port), OSError)
+            _, writer = await Polling(None, 0.02).retry(lambda: connect_to(host, port), OSError)
             writer.close()
     except TimeoutError:
         raise ActionTimeout(f"port {port} did not accept connections within {timeout_s:g} s") from None

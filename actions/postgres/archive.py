@@ -17,6 +17,7 @@ from actions.postgres.instance import PostgresInstance
 from actions.postgres.offline import read_setting
 from actions.postgres.process import process_title, processes_of
 from actions.postgres.session import PostgresSession
+from agent.toolkit.threads import clean_up, in_thread
 
 
 class ArchiveHangs(ActionError):
@@ -68,6 +69,6 @@ async def archived_size(instance: PostgresInstance, command: str, name: str) -> 
         result = await run_as_owner(
             instance, ("/bin/sh", "-c", re.sub(r"%([fpr%])", lambda match: values[match[1]], command)), START_RESTORE_TIMEOUT_S
         )
-        return probe_path.stat().st_size if result.code == 0 and probe_path.exists() else None
+        return await in_thread(lambda: probe_path.stat().st_size if result.code == 0 and probe_path.exists() else None)
     finally:
-        probe_path.unlink(missing_ok=True)
+        await clean_up(probe_path.unlink)

@@ -162,11 +162,15 @@ async def _archiver_excluded(stanza: Stanza, config: Config, locks: list[Path]) 
     pg_path = Path(config.options("archive-push").get("pg1-path", stanza.instance.data_dir))
     async for _ in Polling(LOCK_TIMEOUT_S, LOCK_POLL_S):
         with contextlib.ExitStack() as stack:
-            is_locked = all(_lock(stack, lock, stanza.instance.data_dir) for lock in locks)
+            is_locked = await in_thread(_lock_all, stack, locks, stanza.instance.data_dir)
             if not await in_thread(_kill_async_archiver, pg_path) and is_locked:
                 yield
                 return
     raise ActionError(f"another pgBackRest command is using the stanza {stanza.name}")
+
+
+def _lock_all(stack: contextlib.ExitStack, paths: list[Path], data_dir: Path) -> bool:
+    return all(_lock(stack, path, data_dir) for path in paths)
 
 
 def _lock(stack: contextlib.ExitStack, path: Path, data_dir: Path) -> bool:

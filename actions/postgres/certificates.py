@@ -69,7 +69,7 @@ class CertificateRenewal:
         else:
             is_due = signature != self._seen
         if is_due:
-            request_reload(self._instance.data_dir)
+            await in_thread(request_reload, self._instance.data_dir)
         self._seen = signature
 
 

@@ -21,6 +21,7 @@ from actions.command import run_command
 from actions.instance import Login
 from actions.postgres.instance import PostgresInstance
 from agent.toolkit.system.program import Credentials, Tail, credentials_of_user
+from agent.toolkit.threads import in_thread
 
 OUTPUT_LIMIT_BYTES = 64 * 1024
 
@@ -54,7 +55,7 @@ async def run(
     The password of `login` is passed in the environment. `output` receives the end of the program's output, so that the caller has it even
     after a cancellation.
     """
-    command = (str(find_program(instance, program)), *arguments)
+    command = (str(await in_thread(find_program, instance, program)), *arguments)
     return await run_as_owner(instance, command, timeout_s, {**program_environment(login), **extra_environment}, output)
 
 
@@ -66,9 +67,10 @@ async def run_as_owner(
     output: Tail | None = None,
 ) -> ProgramResult:
     """Run any command to completion as the server's user. Raises like `run`."""
-    environment = _owners_environment(instance.os_user, environment or program_environment(None))
+    environment = await in_thread(_owners_environment, instance.os_user, environment or program_environment(None))
     output = output or Tail(OUTPUT_LIMIT_BYTES)
-    result = await run_command(command[0], command, environment, timeout_s, output, umask=0o077, **_privileges(instance.os_user))
+    privileges = await in_thread(_privileges, instance.os_user)
+    result = await run_command(command[0], command, environment, timeout_s, output, umask=0o077, **privileges)
     return ProgramResult(result.code, output.text)
 
 

@@ -56,7 +56,7 @@ class StartIsolated(Start):
         if await self._must_stop():
             await Stop(instance, self.session).apply(guard)
             self.extend_deadline()
-        if self._finish_recovery and current_postmaster(data_dir) is None:
+        if self._finish_recovery and await in_thread(current_postmaster, data_dir) is None:
             await in_thread(self._require_startable)
             await in_thread(self._withdraw_from_archiver)
         postmaster = await super()._apply(guard)
@@ -70,7 +70,7 @@ class StartIsolated(Start):
         The result is False for a running primary, which the `Start` action rejects later.
         """
         data_dir = self.instance.data_dir
-        if current_postmaster(data_dir) is None or await in_thread(is_locked, data_dir):
+        if await in_thread(current_postmaster, data_dir) is None or await in_thread(is_locked, data_dir):
             return False
         try:
             if not (await read_recovery_status(self.session)).in_recovery:

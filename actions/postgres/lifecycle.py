@@ -125,7 +125,7 @@ class Start(PostgresAction[Process]):
 
     async def _apply(self, guard: Guard) -> Process:
         data_dir = self.instance.data_dir
-        if current_postmaster(data_dir) is None:
+        if await in_thread(current_postmaster, data_dir) is None:
             await in_thread(self._require_startable)
             if problem := await other_cluster_problem(self.instance):  # that one is not sealed, and no watchdog guards it
                 raise ActionError(f"cannot start Postgres: {problem}. Correct config_file")
@@ -150,7 +150,7 @@ class Start(PostgresAction[Process]):
         await Polling(None, POLL_S).until(self._accepts_connections)
         if not (await read_recovery_status(self.session)).in_recovery:
             raise ActionError("cannot start Postgres read-only: it is already running and accepts writes")
-        postmaster = current_postmaster(data_dir)
+        postmaster = await in_thread(current_postmaster, data_dir)
         if postmaster is None:
             raise ActionError("Postgres exited immediately after starting")
         return postmaster
@@ -226,14 +226,14 @@ class Start(PostgresAction[Process]):
         return latest == local_timeline or latest in self._group.timelines
 
     async def _launch(self) -> None:
-        log_offset = _file_size(self.instance.log_file)
+        log_offset = await in_thread(_file_size, self.instance.log_file)
         result = await self._start_server({})
-        if result.code != 0 and current_postmaster(self.instance.data_dir) is None:
+        if result.code != 0 and await in_thread(current_postmaster, self.instance.data_dir) is None:
             with contextlib.suppress(ActionError):  # the first failure is more informative
                 if required := await self._settings_to_raise():
                     result = await self._start_server({name: str(value) for name, value in required.items()})
         if result.code != 0:
-            raise self._start_failure(result, log_offset)
+            raise await in_thread(self._start_failure, result, log_offset)
 
     async def _settings_to_raise(self) -> dict[str, int]:
         return await settings_to_raise(self.instance)
@@ -281,8 +281,8 @@ class Start(PostgresAction[Process]):
         return ActionError(f"Postgres failed to start: {reason}")
 
     async def _accepts_connections(self) -> bool:
-        if current_postmaster(self.instance.data_dir) is None:
-            reason = start_error(self.instance)
+        if await in_thread(current_postmaster, self.instance.data_dir) is None:
+            reason = await in_thread(start_error, self.instance)
             raise ActionError(f"Postgres exited during startup: {reason}")
         with contextlib.suppress(ActionError, psycopg.Error):
             await self.session.rows("SELECT 1")
@@ -317,9 +317,9 @@ def standby_settings(instance: PostgresInstance, upstream: Upstream | None, slot
 async def _make_statistics_directory(instance: PostgresInstance) -> None:
     """Create stats_temp_directory before Postgres 15. Debian puts it in /run, and recreates it only when its own scripts start Postgres."""
     with contextlib.suppress(ActionError, OSError, ValueError):  # it already exists, or the start reports the problem
-        if major_version(instance.data_dir) < 15:
+        if await in_thread(major_version, instance.data_dir) < 15:
             directory = instance.data_dir / await read_setting(instance, "stats_temp_directory")
-            make_private_directory(directory, instance.data_dir.stat())
+            await in_thread(make_private_directory, directory, await in_thread(instance.data_dir.stat))
 
 
 def _shell_safe(path: Path) -> str:
@@ -353,7 +353,7 @@ class Stop(PostgresAction[OfflineFacts]):
     async def _apply(self, guard: Guard) -> OfflineFacts:
         await guard.step("stop")
         await self.session.disconnect()
-        postmaster = current_postmaster(self.instance.data_dir)
+        postmaster = await in_thread(current_postmaster, self.instance.data_dir)
         for signum in (signal.SIGINT, signal.SIGQUIT):
             if postmaster is None or await self._shut_down_with(postmaster, signum):
                 break
@@ -399,11 +399,11 @@ async def flush(session: PostgresSession, timeout_s: float) -> None:
 async def stop_starting_server(instance: PostgresInstance) -> None:
     """Shut down a server that is still starting, and kill the program that it waits for. The caller enforces the deadline."""
     data_dir = instance.data_dir
-    if (postmaster := current_postmaster(data_dir)) is not None:
+    if (postmaster := await in_thread(current_postmaster, data_dir)) is not None:
         signal_process(postmaster, signal.SIGINT)
         await Polling(None, POLL_S).until(lambda: in_thread(lambda: current_postmaster(data_dir) is None))
     for pid in await in_thread(processes_of, data_dir):
-        signal_server_process(pid, data_dir, signal.SIGKILL)
+        await in_thread(signal_server_process, pid, data_dir, signal.SIGKILL)
     await wait_until_gone(data_dir, frozenset())
 
 

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import json
+import os
 import re
 import shlex
 import shutil
@@ -22,6 +24,7 @@ from actions.postgres.instance import PostgresInstance, parse_lsn
 from actions.postgres.pgbackrest_config import Config, Problem, example, read_config
 from actions.postgres.process import kill_leftovers
 from agent.toolkit.polling import Polling
+from agent.toolkit.reloading_files import ReloadingFile
 from agent.toolkit.system.program import Tail
 from agent.toolkit.text import size_text
 from agent.toolkit.threads import in_thread
@@ -125,6 +128,15 @@ class Repository:
     """For each backup, by label."""
 
 
+def _find_program() -> str:
+    return _search(os.environ.get("PATH", os.defpath)).get()
+
+
+@functools.lru_cache(1)
+def _search(path: str) -> ReloadingFile[str]:
+    return ReloadingFile([Path(directory, PROGRAM) for directory in path.split(os.pathsep)], lambda: shutil.which(PROGRAM, path=path) or "")
+
+
 @dataclass(frozen=True, slots=True)
 class Stanza:
     """One stanza, as seen from one member. Every method raises ActionError."""
@@ -135,10 +147,12 @@ class Stanza:
     is_key_proven: bool = False
     """The repository has just been listed, so a file that cannot be decrypted is damaged."""
 
+    def __post_init__(self) -> None:
+        _find_program()  # the first search blocks, like the rest of a stanza's construction
+
     @property
     def _program(self) -> str:
-        program = shutil.which(PROGRAM)
-        if program is None:
+        if not (program := _find_program()):
             raise ActionError(f"pgBackRest is not installed on {self.instance.node}; install the package pgbackrest")
         return program
 

@@ -8,6 +8,7 @@ removes standby.signal as it ends recovery, just before its first write, and the
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import threading
 from dataclasses import dataclass, replace
 
@@ -79,9 +80,14 @@ class Promote(PostgresAction[PromotionResult]):
         try:
             return await super().apply(guard)
         except ActionError as error:
-            if self._is_requested and (isinstance(error, ActionTimeout) or not files.is_sealed(self.instance.data_dir)):
+            if self._is_requested and (isinstance(error, ActionTimeout) or not await self._is_sealed()):
                 await self._fence()
             raise
+
+    async def _is_sealed(self) -> bool:
+        with contextlib.suppress(OSError):  # which includes the timeout
+            return await asyncio.wait_for(in_thread(files.is_sealed, self.instance.data_dir), UNDO_BUDGET_S)
+        return False
 
     async def _apply(self, guard: Guard) -> PromotionResult:
         await self._connect_to_armed_server()
@@ -144,7 +150,7 @@ class Promote(PostgresAction[PromotionResult]):
 
     async def _connect_to_armed_server(self) -> Connection:
         """Return the open connection, after verifying that it leads to the running postmaster for which the watchdog was armed."""
-        running = current_postmaster(self.instance.data_dir)
+        running = await in_thread(current_postmaster, self.instance.data_dir)
         if running is None:
             raise ActionError("cannot promote Postgres: it is not running")
         expected = self._armed_postmaster = self._armed_postmaster or running

@@ -30,6 +30,7 @@ from actions.postgres.offline import ControlState, OfflineFacts, read_offline
 from agent.toolkit.polling import Polling
 from agent.toolkit.text import format_lsn
 from agent.toolkit.threads import in_thread
+from agent.toolkit.waiting import shielded, wait_for_future
 
 LOCK_SETTING = "superuser_reserved_connections = 262143 # quorate: its recovery is not finished, and nobody else may start it"
 """This exceeds any max_connections, so the server refuses to start. Single-user mode ignores it."""
@@ -133,18 +134,20 @@ async def recover_single_user(instance: PostgresInstance) -> None:
     """
     data_dir = instance.data_dir
     control = data_dir / "global" / "pg_control"
-    initial_mtime_ns = control.stat().st_mtime_ns
+    initial_mtime_ns = (await in_thread(control.stat)).st_mtime_ns
     config = [] if instance.config_file is None else ["-c", f"config_file={instance.config_file}"]
     arguments = ["--single", "-D", str(data_dir), *config, "-c", "synchronous_standby_names=", instance.database]
 
     def has_read_seal() -> bool:
         return control.stat().st_mtime_ns != initial_mtime_ns or server.poll() is not None
 
-    (data_dir / SEAL).unlink(missing_ok=True)
+    unsealing = in_thread((data_dir / SEAL).unlink, missing_ok=True)
     try:
+        await shielded(unsealing)
         server = await in_thread(launch, instance, "postgres", *arguments)
         await Polling(None, POLL_S).until(lambda: in_thread(has_read_seal))
     finally:
+        await wait_for_future(unsealing, None)
         await in_thread(seal, data_dir)
     await Polling(None, POLL_S).until(lambda: server.poll() is not None)
     if (await read_offline(instance)).state is not ControlState.SHUT_DOWN:

@@ -54,7 +54,7 @@ from agent.toolkit.polling import Polling
 from agent.toolkit.system.mounts import missing_mount
 from agent.toolkit.system.program import Tail
 from agent.toolkit.text import format_lsn, size_text
-from agent.toolkit.threads import in_thread
+from agent.toolkit.threads import clean_up, in_thread
 
 WRITE_MARKERS = (b"need to copy", b"%) copied")
 """pg_rewind prints the first just before it starts writing, and the second once a second. After half an hour, only that is buffered."""
@@ -134,7 +134,7 @@ class Rewind(_Rejoin):
 
     async def _apply(self, guard: Guard) -> None:
         instance = self.instance
-        if saved_files.is_rewind_unfinished(instance.data_dir):
+        if await in_thread(saved_files.is_rewind_unfinished, instance.data_dir):
             raise ActionError("an earlier rewind was interrupted, so this member needs a new base backup")
         await self._require_primary()
         await guard.step("recover")
@@ -157,7 +157,7 @@ class Rewind(_Rejoin):
         await self._start_and_follow(facts, guard)
 
     async def _was_shut_down_cleanly(self) -> bool:
-        return current_postmaster(self.instance.data_dir) is None and (await read_offline(self.instance)).clean
+        return await in_thread(current_postmaster, self.instance.data_dir) is None and (await read_offline(self.instance)).clean
 
     async def _replay_all(self, guard: Guard) -> None:
         """Replay all local WAL, read-only and without an upstream."""
@@ -206,7 +206,7 @@ class Rewind(_Rejoin):
                 raise ActionError(f"pg_rewind failed: {result.error_line}")
         except BaseException:
             if not any(marker in output.content for marker in WRITE_MARKERS):
-                saved_files.discard_saved_files(data_dir)  # nothing was written, so the data is intact
+                await clean_up(saved_files.discard_saved_files, data_dir)  # nothing was written, so the data is intact
             raise
 
     async def _archive_options(self) -> tuple[str, ...]:
@@ -264,7 +264,7 @@ class Copy(_Rejoin):
         await in_thread(_make_parents, instance.data_dir, instance.owner_uid)
         for program in ("pg_rewind", "pg_basebackup"):
             await kill_leftovers(program, instance.data_dir)
-            await kill_leftovers(program, staging_directory(instance.data_dir))
+            await kill_leftovers(program, await in_thread(staging_directory, instance.data_dir))
         must_discard = False
         await self._require_primary()
         if not await in_thread(is_swap_unfinished, instance.data_dir):
@@ -327,32 +327,31 @@ class Copy(_Rejoin):
         """
         instance = self.instance
         data_dir = self.instance.data_dir
-        wal = external_directories.link_target(data_dir, external_directories.WAL)
+        wal = await in_thread(external_directories.link_target, data_dir, external_directories.WAL)
         try:
             async with upstream_connection(instance, self.upstream, instance.rewind or instance.replication) as source:
                 rows = await with_deadline(source, fetch(source, TABLESPACES_QUERY), self.instance.query_timeout_s)
         except (ActionError, psycopg.Error) as error:
-            if external_directories.has_tablespaces(data_dir):
+            if await in_thread(external_directories.has_tablespaces, data_dir):
                 raise ActionError(f"cannot read the tablespace locations of {self.upstream.node}: {error_summary(error)}") from None
             rows = []
         for _, location, is_same_host in rows:
-            if is_same_host and external_directories.has_tablespace_in(data_dir, location):
+            if is_same_host and await in_thread(external_directories.has_tablespace_in, data_dir, location):
                 raise ActionError(
                     f"{self.upstream.node} and this member share the tablespace directory {location}. Give each member its own directory"
                 )
         locations = {int(oid): str(location) for oid, location, _ in rows}
-        return external_directories.tablespace_mapping(
-            data_dir, instance.node, locations
-        ), wal and external_directories.alternate_directory(wal, instance.node)
+        mapping = await in_thread(external_directories.tablespace_mapping, data_dir, instance.node, locations)
+        return mapping, wal and external_directories.alternate_directory(wal, instance.node)
 
     async def _check_disk_space(self, *, may_discard: bool = False) -> bool:
         """Return whether the old data must be deleted first. Raises ActionError if the copy does not fit. Removes an earlier attempt."""
         instance = self.instance
         data_dir = self.instance.data_dir
         needed = await self._upstream_size_bytes() + SPARE_BYTES
-        await in_thread(shutil.rmtree, staging_directory(data_dir), ignore_errors=True)
-        directory = backup_volume(data_dir)
-        free = shutil.disk_usage(directory).free
+        await in_thread(shutil.rmtree, await in_thread(staging_directory, data_dir), ignore_errors=True)
+        directory = await in_thread(backup_volume, data_dir)
+        free = (await in_thread(shutil.disk_usage, directory)).free
         may_discard = may_discard and not await in_thread(replaced_data.is_protected, data_dir)
         if free >= needed:
             return may_discard and self._deletes_first
@@ -374,7 +373,7 @@ class Copy(_Rejoin):
         of its WAL known exactly. It must not be a delayed standby, which keeps an earlier state on purpose.
         """
         instance = self.instance
-        if _is_discarded(instance.data_dir):
+        if await in_thread(_is_discarded, instance.data_dir):
             return True
         with contextlib.suppress(ActionError, psycopg.Error):
             in_recovery, delay, system_identifier = (await self.session.rows(LOCAL_STATE_QUERY))[0]

@@ -24,13 +24,13 @@ class StartInSameRole(Start):
         data_dir = self.instance.data_dir
         if await in_thread(is_sealed, data_dir):
             raise ActionError("the pause has ended, so Postgres was not started as the primary")
-        if current_postmaster(data_dir) is None:
+        if await in_thread(current_postmaster, data_dir) is None:
             await in_thread(self._require_startable)
             await guard.step("start")
             await correct_modes(self.instance)
             await self._launch()
         await Polling(None, POLL_S).until(self._accepts_connections)
-        postmaster = current_postmaster(data_dir)
+        postmaster = await in_thread(current_postmaster, data_dir)
         if postmaster is None:
             raise ActionError("Postgres exited immediately after starting")
         return postmaster

@@ -12,14 +12,13 @@ from contextlib import asynccontextmanager
 from typing import LiteralString, TypeVar
 
 import psycopg
-from psycopg.conninfo import make_conninfo
 from psycopg.rows import TupleRow
 from psycopg.sql import Composed
 
 from actions.base import ActionError, ActionTimeout
 from actions.instance import Login
 from actions.postgres.instance import PostgresInstance, Upstream
-from agent.toolkit.clients.postgres_queries import run_bounded
+from agent.toolkit.clients.postgres_queries import connect, run_bounded
 
 Connection = psycopg.AsyncConnection[TupleRow]
 T = TypeVar("T")
@@ -102,8 +101,7 @@ async def _connect(conninfo: str, login: Login, **parameters: str) -> Connection
 
     The client encoding is set because a SQL_ASCII cluster would otherwise return bytes.
     """
-    full_conninfo = make_conninfo(conninfo, client_encoding="UTF8", **parameters)
-    return await psycopg.AsyncConnection.connect(full_conninfo, autocommit=True, prepare_threshold=None, password=login.password)
+    return await connect(conninfo, client_encoding="UTF8", password=login.password, **parameters)
 
 
 @asynccontextmanager

@@ -107,7 +107,7 @@ async def reject_recovery_target(instance: PostgresInstance, session: PostgresSe
     """Stop a standby that was started with a recovery target outside quorate, and raise ActionError. quorate restarts it without one."""
     query = "SELECT name FROM unnest(%s::text[], %s::text[]) AS own (name, value) WHERE current_setting(name) <> value"
     mismatches = await session.rows(query, (list(NO_TARGET), list(NO_TARGET.values())))
-    postmaster = current_postmaster(instance.data_dir)
+    postmaster = await in_thread(current_postmaster, instance.data_dir)
     if mismatches and postmaster is not None:
         signal_process(postmaster, signal.SIGINT)
         raise ActionError(
@@ -134,7 +134,7 @@ async def _wait_for_setting(session: PostgresSession, name: str, value: str) -> 
 async def wait_for_checkpointer_reload(instance: PostgresInstance, session: PostgresSession) -> None:
     """Wait until the checkpointer has reloaded the configuration after this call. From then on, commits know whether to wait."""
     pid = (await _pid_and_wait_event(session, "checkpointer"))[0]
-    signal_server_process(pid, instance.data_dir, signal.SIGHUP)
+    await in_thread(signal_server_process, pid, instance.data_dir, signal.SIGHUP)
     await Polling(None, POLL_S).until(lambda: _is_asleep_in(session, "checkpointer", *CHECKPOINTER_IDLE))
 
 
@@ -149,7 +149,7 @@ async def wait_for_startup_reload(instance: PostgresInstance, session: PostgresS
     startup process is waiting for a hung restore_command, during which it does not reload.
     """
     startup, _ = await _pid_and_wait_event(session, "startup")
-    signal_server_process(startup, instance.data_dir, signal.SIGHUP)
+    await in_thread(signal_server_process, startup, instance.data_dir, signal.SIGHUP)
     replayed = await _read_replayed_lsn(session)
     advances = 0
     initial_sleeps = sleep_count(startup) or 0
@@ -163,7 +163,7 @@ async def wait_for_startup_reload(instance: PostgresInstance, session: PostgresS
         if receiver == 0 and (is_asleep or advances >= 2 or woke_twice):
             return
         if receiver and polls >= GRACE_POLLS:
-            signal_server_process(receiver, instance.data_dir, signal.SIGTERM)
+            await in_thread(signal_server_process, receiver, instance.data_dir, signal.SIGTERM)
         if polls % STUCK_POLLS == STUCK_POLLS - 1 and advances == 0:
             await session.rows(TERMINATE_REPLAY_BLOCKERS)
             if await in_thread(restore_command_age_s, instance.data_dir) > FAILOVER_RESTORE_TIMEOUT_S:
@@ -242,7 +242,9 @@ class ReplayEnd:
         if status == self._woken_at:
             return True
         self._woken_at = status
-        signal_server_process((await _pid_and_wait_event(self._session, "startup"))[0], self._instance.data_dir, signal.SIGHUP)
+        await in_thread(
+            signal_server_process, (await _pid_and_wait_event(self._session, "startup"))[0], self._instance.data_dir, signal.SIGHUP
+        )
         return False
 
     async def _is_only_polling_archive(self) -> bool:

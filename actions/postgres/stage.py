@@ -202,7 +202,7 @@ class Stage:
         await in_thread(self._restore_normal_files)
 
     async def is_finished(self) -> bool:
-        is_down = current_postmaster(self.instance.data_dir) is None
+        is_down = await in_thread(current_postmaster, self.instance.data_dir) is None
         return is_down and (await read_offline(self.instance)).state is ControlState.SHUT_DOWN
 
     async def stop(self) -> None:
@@ -215,7 +215,7 @@ class Stage:
     async def close(self) -> None:
         """Stop the server immediately."""
         with_short_timeout = replace(self.instance, stop_timeout_s=1.0)
-        if current_postmaster(with_short_timeout.data_dir) is not None:
+        if await in_thread(current_postmaster, with_short_timeout.data_dir) is not None:
             with contextlib.suppress(ActionError):
                 await Stop(with_short_timeout, PostgresSession(with_short_timeout)).apply(Guard())
         if await in_thread(with_short_timeout.data_dir.exists):
@@ -386,7 +386,7 @@ class Stage:
     async def _start(self, settings: Mapping[str, str]) -> Callable[[], bool]:
         """Start the server unless it is running. Return a function that reports whether it is still running."""
         data_dir = self.instance.data_dir
-        if current_postmaster(data_dir) is not None:
+        if await in_thread(current_postmaster, data_dir) is not None:
             return lambda: current_postmaster(data_dir) is not None
         await self.close()
         await in_thread(remove_stale_locks, data_dir, self.directory, PORT)

@@ -7,13 +7,13 @@ it otherwise. The file also shows that the group is alive while its database is 
 from __future__ import annotations
 
 import os
-import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 
 from actions.base import ActionError
 from actions.ownership import set_path_owner
 from actions.postgres.pgbackrest import Repository, Stanza
+from actions.temporary_directory import temporary_directory
 from agent.toolkit.codec import CodecError, dumps, loads
 from agent.toolkit.text import clean
 from agent.toolkit.threads import in_thread
@@ -73,8 +73,8 @@ async def verify_write_access(stanza: Stanza, number: int) -> None:
 
 async def _archive(stanza: Stanza, number: int, name: str, content: bytes) -> None:
     try:
-        with tempfile.TemporaryDirectory(prefix="quorate-") as directory:
-            file = Path(directory, name)
+        async with temporary_directory() as directory:
+            file = directory / name
             await in_thread(_write, file, content, stanza.instance.owner_uid)
             await stanza.push(file, number)
     except OSError as error:

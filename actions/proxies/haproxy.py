@@ -20,6 +20,7 @@ from actions.base import ActionError, Guard
 from actions.endpoint import EndpointState, Leader, LeaderEndpoint
 from actions.proxies.common import read_all, request_deadline, split_socket, update_all
 from actions.proxies.options import EndpointOptions, Identifier, Socket
+from agent.toolkit.connections import connect_to
 from agent.toolkit.polling import Polling
 from agent.toolkit.text import as_suffix, clean
 
@@ -215,7 +216,7 @@ async def send_commands(socket: str, *commands: str) -> str:
     if socket.startswith("/"):
         reader, writer = await asyncio.open_unix_connection(socket)
     else:
-        reader, writer = await asyncio.open_connection(*split_socket(socket))
+        reader, writer = await connect_to(*split_socket(socket))
     try:
         writer.write(f"{';'.join(commands)}\n".encode())
         response = bytearray()

@@ -16,7 +16,6 @@ the leader.
 
 from __future__ import annotations
 
-import asyncio
 import shutil
 from collections.abc import Mapping
 from enum import StrEnum
@@ -39,6 +38,7 @@ from actions.proxies.common import (
     split_socket,
 )
 from actions.proxies.options import Command, EndpointOptions, Port
+from agent.toolkit.connections import connect_to
 from agent.toolkit.hosts import with_port
 from agent.toolkit.option_types import AbsolutePath
 from agent.toolkit.polling import Polling
@@ -262,7 +262,7 @@ async def query_listener(listen: str, request: str, timeout_s: float) -> str | N
     response = bytearray()
     async with request_deadline(f"nginx at {listen}", timeout_s):
         try:
-            reader, writer = await asyncio.open_connection(*_connect_address(listen))
+            reader, writer = await connect_to(*_connect_address(listen))
         except ConnectionRefusedError:
             return None
         try:

@@ -17,6 +17,7 @@ from actions.postgres.session import Connection, error_summary, with_deadline
 from actions.proxies.common import request_deadline, split_socket
 from actions.proxies.pgbouncer_options import PgBouncerOptions
 from actions.secret_file import read_credential
+from agent.toolkit.clients.postgres_queries import connect
 from agent.toolkit.text import clean
 from agent.toolkit.threads import in_thread
 
@@ -96,18 +97,10 @@ async def open_console(options: PgBouncerOptions, socket: str) -> AsyncIterator[
     host, port = (directory, int(number)) if directory else split_socket(socket)
     password = await in_thread(read_credential, "password_file", options.password_file)
     name = f"PgBouncer at {socket}"
+    tls = "" if options.tls is None else make_conninfo(**options.tls.parameters)
     try:
         async with request_deadline(name, options.timeout):
-            connection = await psycopg.AsyncConnection.connect(
-                make_conninfo(**({} if options.tls is None else options.tls.parameters)),
-                host=host,
-                port=port,
-                user=options.user,
-                password=password,
-                dbname="pgbouncer",
-                autocommit=True,
-                prepare_threshold=None,
-            )
+            connection = await connect(tls, host=host, port=port, user=options.user, password=password, dbname="pgbouncer")
     except psycopg.Error as error:
         raise ActionError(f"cannot connect to {name} as {options.user}: {clean(error_summary(error))}") from None
     try:

@@ -13,6 +13,7 @@ import contextlib
 import os
 import re
 import signal
+import subprocess
 from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import NamedTuple
@@ -57,7 +58,7 @@ class Start(RedisAction[Process]):
 
     async def _apply(self, guard: Guard) -> Process:
         instance = self.instance
-        if find_server(instance.data_dir) is None:
+        if await in_thread(find_server, instance.data_dir) is None:
             if remaining := await in_thread(self._processes):
                 raise ActionError(
                     f"cannot start Redis: processes of an earlier run remain ({', '.join(map(str, remaining))}) and must be fenced first"
@@ -65,9 +66,9 @@ class Start(RedisAction[Process]):
             await guard.step("start")
             await in_thread(files.seal, instance.config_file)
             await in_thread(files.remove_temporary_files, instance.data_dir)
-            await _launch(instance)
+            await in_thread(_launch, instance)
         await Polling(None, POLL_S).until(self._is_ready)
-        server = find_server(instance.data_dir)
+        server = await in_thread(find_server, instance.data_dir)
         if server is None:
             raise ActionError("Redis exited immediately after starting")
         await in_thread(files.record_role, instance.data_dir, files.STANDBY, server)
@@ -113,29 +114,21 @@ class StartAnew(Start):
             raise
 
 
-async def _launch(instance: RedisInstance) -> None:
-    """Start the server in its data directory, detached and in its own session, so that it outlives the agent."""
+def _launch(instance: RedisInstance) -> None:
+    """Start the server in its data directory, detached and in its own session, so that it outlives the agent. Blocks."""
     privileges: Credentials = {}
     if instance.os_user is not None and os.geteuid() == 0:
         privileges = credentials_of_user(instance.os_user, with_groups=False)
-    command = (instance.program, str(instance.config_file), "--dir", str(instance.data_dir))
+    command = ("setsid", "--fork", instance.program, str(instance.config_file), "--dir", str(instance.data_dir))
     environment = {"PATH": os.environ.get("PATH", os.defpath)}
     log = os.open(instance.log_file, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_NOFOLLOW, 0o600)
     try:
-        process = await asyncio.create_subprocess_exec(
-            "setsid",
-            "--fork",
-            *command,
-            stdin=asyncio.subprocess.DEVNULL,
-            stdout=log,
-            stderr=log,
-            cwd=instance.data_dir,
-            env=environment,
-            **privileges,
+        code = subprocess.call(
+            command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=instance.data_dir, env=environment, **privileges
         )
     finally:
         os.close(log)
-    if await process.wait() != 0:
+    if code != 0:
         raise ActionError(f"cannot run {instance.program}: {_last_line(instance.log_file)}")
 
 
@@ -190,7 +183,7 @@ class Stop(RedisAction[int | None]):
 
     async def _apply(self, guard: Guard) -> int | None:
         await guard.step("stop")
-        server = find_server(self.instance.data_dir)
+        server = await in_thread(find_server, self.instance.data_dir)
         if server is not None:
             offset, is_replicated = await self._prepare_shutdown()
             is_replicated = is_replicated and not self._must_save

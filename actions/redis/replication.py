@@ -75,7 +75,7 @@ async def query_timeline(address: Address, timeout_s: float) -> HistoryEntry | N
 
 
 async def _record_standby_role(instance: RedisInstance) -> None:
-    server = find_server(instance.data_dir)
+    server = await in_thread(find_server, instance.data_dir)
     if server is not None:
         await in_thread(files.record_role, instance.data_dir, files.STANDBY, server)
 
@@ -252,7 +252,7 @@ class Promote(RedisAction[HistoryEntry]):
         return entry
 
     async def _promote(self, session: RedisSession, info: dict[str, str], guard: Guard) -> HistoryEntry:
-        server = find_server(self.instance.data_dir)
+        server = await in_thread(find_server, self.instance.data_dir)
         if server is None or server.pid != int(info["process_id"]):
             raise ActionError(f"cannot promote Redis: the server that responds is not the one running in {self.instance.data_dir}")
         if info["loading"] != "0" or (info["master_host"], int(info["master_port"])) != NO_UPSTREAM:

@@ -10,7 +10,6 @@ import os
 import pwd
 import re
 import shutil
-import tempfile
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
@@ -21,6 +20,7 @@ from actions.redis import programs
 from actions.redis.catalog import Catalog
 from actions.redis.instance import RedisInstance
 from actions.redis.snapshots import TAG, Entry, MissingData, Snapshot, parse_listing, parse_unreadable
+from actions.temporary_directory import temporary_directory
 from agent.toolkit.files import open_nonblocking
 from agent.toolkit.security.masking import mask, remember, secrets_in_variables
 from agent.toolkit.system.program import Tail
@@ -198,9 +198,10 @@ class Restic:
     async def store_restore(self, number: int, entry: Entry) -> None:
         """Store an entry that records a restore. Its data is in the tags; the file exists only because restic rejects an empty one."""
         try:
-            with tempfile.NamedTemporaryFile(buffering=0) as file:
-                file.write(b"quorate restored this group at the time of this snapshot.\n")
-                await self.store(number, Path(file.name), entry)
+            async with temporary_directory() as directory:
+                file = directory / "note"
+                await in_thread(file.write_bytes, b"quorate restored this group at the time of this snapshot.\n")
+                await self.store(number, file, entry)
         except OSError as error:
             raise ActionError(f"cannot write a temporary file: {reason_of(error)}") from None
 

@@ -10,8 +10,7 @@ from actions.base import ActionError
 from actions.redis.instance import Address
 from agent.toolkit.clients.redis_client import ErrorReply, InvalidReply, RedisClient, info_fields
 from agent.toolkit.clients.relay import ReplyTooLarge
-from agent.toolkit.connections import Streams, first_reachable, open_stream, reached_no_server
-from agent.toolkit.resolver import addresses_of
+from agent.toolkit.connections import Streams, connect_to, reached_no_server
 
 
 class RedisRefused(ActionError):
@@ -63,4 +62,4 @@ async def connected(address: Address) -> AsyncIterator[RedisSession]:
 async def _open(address: Address) -> Streams:
     if address.socket is not None:
         return await asyncio.open_unix_connection(str(address.socket))
-    return await first_reachable(await addresses_of(address.host), lambda ip: open_stream(ip, address.port, address.tls, address.host))
+    return await connect_to(address.host, address.port, address.tls)

@@ -44,7 +44,10 @@ from agent.toolkit.errors import WatchdogError
 from agent.toolkit.files import StorageError
 from agent.toolkit.instant import Instant, remaining_s
 from agent.toolkit.polling import Polling
+from agent.toolkit.reloading_files import watch_files
 from agent.toolkit.resolver import is_address
+from agent.toolkit.threads import OWNER
+from agent.toolkit.waiting import cancel_and_wait
 
 if TYPE_CHECKING:
     from agent.engines.sentinel.loop import SentinelLoop
@@ -94,6 +97,7 @@ class Groups:
         self._environment = environment
         self._journal = Journal.open(parts.directory, parts.incarnation, parts.clock)
         self._decision_records = RecordRing.open(parts.directory)
+        self._file_watch: asyncio.Task[None] | None = None
         self.watchdog_lost = asyncio.Event()
 
     async def build(self) -> None:
@@ -183,6 +187,8 @@ class Groups:
     async def start(self) -> None:
         """Start the control loops, and wait until they have renewed the leases that this node held before the restart."""
         parts = self._parts
+        if parts.groups or parts.sentinel_groups:
+            self._file_watch = asyncio.create_task(watch_files(), name="watch secrets and certificates")
         interrupted = self._journal.unfinished()
         if parts.watchdog is not None:
             parts.watchdog.on_death = self._on_watchdog_death
@@ -201,6 +207,7 @@ class Groups:
     async def _start_group(self, loop: GroupLoop) -> Instant | None:
         """Start a group's control loop, and return the deadline that the watchdog is counting down to, if any."""
         runtime_state = loop.context.runtime_state
+        OWNER.set(runtime_state.group.name)
         previous = await loop.context.persistent_state.note_shared_settings(runtime_state.group.shared_settings)
         runtime_state.previous_shared_settings = (previous,) if previous else ()
         await loop.start()
@@ -284,6 +291,7 @@ class Groups:
             await asyncio.gather(*(loop.stop() for loop in loops))
         for sentinel in parts.sentinel_groups.values():
             await sentinel.stop()
+        await cancel_and_wait(self._file_watch)
         stop_messages = {name: shutdown_warning(loop.context) for name, loop in parts.groups.items()}
         if parts.watchdog is not None:
             parts.watchdog.on_death = None

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, TypeVar
 
+from actions.base import ActionError
 from actions.instance import Instance
 from actions.instance_process import Process, is_exiting, oldest_age_s
 from agent.toolkit.clock import Clock
@@ -23,7 +24,7 @@ MIN_DISK_TIMEOUT_S = 2.0
 T = TypeVar("T")
 
 
-class DiskStalled(Exception):
+class DiskStalled(ActionError):
     """A read of the service's files has been waiting for `stalled_s`."""
 
     def __init__(self, stalled_s: float) -> None:

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
 from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass, replace
 from functools import partial
@@ -510,7 +509,7 @@ class GroupLoop:
     def _real_data_dir(self) -> str:
         """Return the data directory with symlinks resolved. It changes when a container is recreated or another release is activated."""
         data_dir = None if self.context.service is None else self.context.service.data_dir
-        return "" if data_dir is None else os.path.realpath(data_dir)
+        return "" if data_dir is None else str(data_dir)
 
     def _local_decision_inputs(self) -> tuple[object, ...]:
         """Return the local state that requires a new decision if it has changed since the last iteration.

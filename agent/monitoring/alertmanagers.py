@@ -91,7 +91,7 @@ def _pattern(matcher: Matcher) -> str:
 
 async def _query_alertmanager(settings: Alerts, url: str, queries: Iterable[str]) -> list[OpenAlerts] | str:
     """Return the result of every query, or an error message if one of them failed."""
-    from actions.http_exchange import Request, exchange, load_headers  # noqa: PLC0415 - only with remediations
+    from actions.http_exchange import Request, exchange, read_headers  # noqa: PLC0415 - only with remediations
 
     name = f"Alertmanager at {url}"
     results = []
@@ -99,7 +99,7 @@ async def _query_alertmanager(settings: Alerts, url: str, queries: Iterable[str]
         async with asyncio.timeout(TIMEOUT_S):
             for query in queries:
                 request = Request("GET", f"{url}/api/v2/alerts{query}", tls=settings.client_tls)
-                response = await exchange(name, request, load_headers(settings.headers_file), TIMEOUT_S)
+                response = await exchange(name, request, await read_headers(settings.headers_file, TIMEOUT_S), TIMEOUT_S)
                 if response.status != HTTP_OK:
                     hint = "; check the credentials in alerts.headers_file" if response.status in {401, 403} else ""
                     return f"{name} returned HTTP {response.status}{hint}"

@@ -5,19 +5,23 @@ URLs and headers are secrets, so a message never contains more of them than a ho
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
 import json
 import os
 import re
 import ssl
 import sys
+from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
+from typing import TypeVar
 from urllib.parse import quote, urlsplit
 
 from actions.base import ActionError
 from actions.command import inherited_environment
-from actions.http_exchange import Request, exchange, load_headers
+from actions.http_exchange import Request, exchange, read_headers
 from agent.configuration.notification_files import read_apprise_urls, read_webhook_url
 from agent.configuration.sections.notifications import Channel, Webhook
 from agent.notifications.notices import Message, text_of, title_of, webhook_body
@@ -28,7 +32,10 @@ from agent.toolkit.security.masking import mask, secrets_in_url
 from agent.toolkit.system.linux import memory_file
 from agent.toolkit.system.program import Tail, run_to_end
 from agent.toolkit.text import as_suffix
+from agent.toolkit.threads import in_thread
 
+T = TypeVar("T")
+FILE_TIMEOUT_S = 10.0
 WEBHOOK_TIMEOUT_S = 10.0
 APPRISE_TIMEOUT_S = 60.0
 """After this time the child process is killed, together with its descendants."""
@@ -73,9 +80,9 @@ class WebhookTransport:
         """Post a JSON body to the webhook."""
         label = "webhook"
         try:
-            url = self._url()
+            url = await _read(self._url)
             label = f"webhook at {urlsplit(url).netloc}"
-            headers = {"Content-Type": "application/json", **load_headers(self._settings.headers_file)}
+            headers = {"Content-Type": "application/json", **await read_headers(self._settings.headers_file, timeout_s)}
             response = await exchange(
                 "the webhook", Request("POST", url, json.dumps(body), tls=self._settings.client_tls, proxy=self._proxy), headers, timeout_s
             )
@@ -105,14 +112,16 @@ class AppriseTransport:
 
     async def send(self, message: Message, wall_s: float, delivered_to: frozenset[str] = frozenset()) -> tuple[DeliveryResult, ...]:
         try:
-            addresses = [(line, address) for line, address in read_apprise_urls(self._file) if _address_hash(address) not in delivered_to]
+            urls = await _read(partial(read_apprise_urls, self._file))
+            environment = await _read(partial(_child_environment, self._proxy))
         except ConfigurationError as error:
             return (DeliveryResult("Apprise", is_delivered=False, sentence="; ".join(error.problems)),)
+        addresses = [(line, address) for line, address in urls if _address_hash(address) not in delivered_to]
         if not addresses:
             return ()
         request = {"addresses": [address for _, address in addresses], "title": title_of(message), "body": text_of(message, wall_s)}
         try:
-            results = await _run_child({**request, "level": str(webhook_body(message, wall_s)["level"])}, _child_environment(self._proxy))
+            results = await _run_child({**request, "level": str(webhook_body(message, wall_s)["level"])}, environment)
         except ActionError as error:
             return (DeliveryResult("Apprise", is_delivered=False, sentence=str(error)),)
         pairs = zip(addresses, results, strict=True)
@@ -166,3 +175,10 @@ async def _run_child(request: dict[str, object], environment: dict[str, str]) ->
         raise ActionError("Apprise could not be run") from None
     finally:
         os.close(stdin)
+
+
+async def _read(read: Callable[[], T]) -> T:
+    try:
+        return await asyncio.wait_for(in_thread(read), FILE_TIMEOUT_S)
+    except TimeoutError:
+        raise ConfigurationError((f"the channel's files could not be read within {FILE_TIMEOUT_S:g} s",)) from None

@@ -8,6 +8,8 @@ import ssl
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TypeVar
 
+from agent.toolkit.resolver import addresses_of
+
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 T = TypeVar("T")
 
@@ -46,6 +48,11 @@ async def open_stream(address: str, port: int, tls: ssl.SSLContext | None, host:
     if tls is None:
         return await asyncio.open_connection(address, port)
     return await asyncio.open_connection(address, port, ssl=tls, server_hostname=host)
+
+
+async def connect_to(host: str, port: int, tls: ssl.SSLContext | None = None) -> Streams:
+    """Resolve a host, and connect to the first of its addresses that works. Raises OSError."""
+    return await first_reachable(await addresses_of(host), lambda address: open_stream(address, port, tls, host))
 
 
 def abort(transport: asyncio.WriteTransport) -> None:

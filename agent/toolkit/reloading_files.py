@@ -6,16 +6,36 @@ is logged. A file's contents must never appear in a message.
 
 from __future__ import annotations
 
+import asyncio
 import logging
+import threading
+import weakref
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from pathlib import Path
-from typing import Generic, TypeVar
+from typing import Any, Generic, TypeVar
+
+from agent.toolkit.threads import in_thread
 
 T = TypeVar("T")
 FileSignature = tuple[tuple[int, ...] | None, ...]
 """The metadata of the files, which changes whenever one of them does."""
 
+WATCH_INTERVAL_S = 0.5
+
+_FILES: weakref.WeakValueDictionary[int, ReloadingFile[Any]] = weakref.WeakValueDictionary()
+_WATCHING_THREADS: set[int] = set()
+
 log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class _State(Generic[T]):
+    """The last good value, and why the files with this signature are unusable, if they are."""
+
+    signature: FileSignature
+    value: T | None
+    error: Exception | None = None
 
 
 class ReloadingFile(Generic[T]):
@@ -25,33 +45,65 @@ class ReloadingFile(Generic[T]):
     """
 
     def __init__(self, files: Sequence[Path], make: Callable[[], T], fallback: T | None = None) -> None:
-        self._fallback = fallback
         self._files = tuple(files)
         self._make = make
-        self._cached: tuple[FileSignature, T] | None = None
+        self._fallback = fallback
+        self._state: _State[T] | None = None
         self._warned_signature: FileSignature | None = None
+        self._refreshing = threading.Lock()
+        _FILES[id(self)] = self
 
     def get(self) -> T:
-        """Return the value built from the files, building it again if they have changed.
+        """Return the value built from the files. It reads them if they have changed, except on an event loop that runs `watch_files`.
 
         If `make` fails, the last good value is returned, or else the fallback. If there is neither, the error is raised.
         """
-        signature = signature_of(self._files)
-        if self._cached is not None and self._cached[0] == signature:
-            return self._cached[1]
-        try:
-            value = self._make()
-        except Exception as error:
-            substitute = self._fallback if self._cached is None else self._cached[1]
-            if substitute is None:
-                raise
-            if self._warned_signature != signature:
-                self._warned_signature = signature
-                effect = "the agent continues without it" if self._cached is None else "the previous contents remain in use"
-                log.warning("%s; %s", error, effect)
-            return substitute
-        self._cached = signature, value
+        state = self._state
+        if state is None or threading.get_ident() not in _WATCHING_THREADS:
+            state = self._read()
+        value = self._fallback if state.value is None else state.value
+        if value is None:
+            assert state.error is not None
+            raise state.error.with_traceback(None)
+        if state.error is not None and self._warned_signature != state.signature:
+            self._warned_signature = state.signature
+            effect = "the agent continues without it" if state.value is None else "the previous contents remain in use"
+            log.warning("%s; %s", state.error, effect)
         return value
+
+    def _read(self) -> _State[T]:
+        state = self._state
+        signature = signature_of(self._files)
+        if state is None or state.signature != signature or state.error is not None:
+            try:
+                state = _State(signature, self._make())
+            except Exception as error:  # noqa: BLE001 - `get` raises or logs it
+                state = _State(signature, None if state is None else state.value, error)
+            self._state = state
+        return state
+
+    def refresh(self) -> None:
+        """Read the files if they have changed, unless an earlier refresh is still waiting for their disk. Blocks."""
+        if not self._refreshing.locked():
+            with self._refreshing:
+                self._read()
+
+
+async def watch_files() -> None:
+    """Keep every ReloadingFile current in the background, so that `get` makes no file call on this event loop."""
+
+    def refresh_all() -> None:
+        for reference in _FILES.valuerefs():
+            if (file := reference()) is not None:
+                file.refresh()
+
+    _WATCHING_THREADS.add(threading.get_ident())
+    try:
+        while True:
+            in_thread(refresh_all)  # not awaited, so that one hung file does not keep the others outdated
+            await asyncio.sleep(WATCH_INTERVAL_S)
+    finally:
+        _WATCHING_THREADS.discard(threading.get_ident())
 
 
 def signature_of(files: Sequence[Path]) -> FileSignature:

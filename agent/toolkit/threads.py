@@ -18,7 +18,10 @@ from functools import partial
 from pathlib import Path
 from typing import Any, ParamSpec, TypeVar
 
+from agent.toolkit.waiting import discard_error, wait_for_future
+
 QUEUE_LIMIT = 64
+CLEAN_UP_WAIT_S = 0.5
 MAX_IDLE_WORKERS = 4
 MAX_ABANDONED_CALLS = 8
 """How many calls of one function may still be running after their callers have given up. Further calls wait for one of them."""
@@ -47,6 +50,14 @@ def in_thread(function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) ->
     kind = (OWNER.get(), getattr(call.func, "__code__", call.func))
     pool.start(kind, partial(copy_context().run, call), future)
     return future
+
+
+async def clean_up(function: Callable[P, object], /, *args: P.args, **kwargs: P.kwargs) -> None:
+    """Make a blocking call whose failure is harmless, and wait only briefly. A fence waits for the command that it has cancelled."""
+    call = in_thread(function, *args, **kwargs)
+    call.add_done_callback(discard_error)
+    await wait_for_future(call, CLEAN_UP_WAIT_S)
+    call.cancel()
 
 
 def lock_of(path: Path) -> threading.RLock:

@@ -7,6 +7,8 @@ from importlib.resources import files
 
 from aiohttp import web
 
+from agent.toolkit.threads import in_thread
+
 TYPES = {"html": "text/html", "js": "text/javascript", "css": "text/css", "svg": "image/svg+xml"}
 SCRIPTS = (
     *("status.js", "source.js", "view.js", "parts.js", "format.js", "charts.js", "banner.js"),
@@ -32,4 +34,4 @@ async def asset(request: web.Request) -> web.Response:
     if name not in ASSETS:
         raise web.HTTPNotFound(text="not found")
     headers = {"Link": PRELOAD} if name == "status.html" else {}
-    return web.Response(body=_content(name), content_type=ASSETS[name], charset="utf-8", headers=headers)
+    return web.Response(body=await in_thread(_content, name), content_type=ASSETS[name], charset="utf-8", headers=headers)

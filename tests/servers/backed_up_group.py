@@ -85,6 +85,7 @@ async def backed_up_group(
     backups: Mapping[str, object] | None = None,
     *,
     has_templates: bool = False,
+    adjust_configuration=lambda _tree: None,
     **group_options: object,
 ) -> AsyncIterator[BackedUpGroup]:
     """Run a group whose stanza exists but has no backup.
@@ -99,6 +100,7 @@ async def backed_up_group(
 
     section = {"pgbackrest": {"config": f"{repositories.directory}/{{node}}.conf"}, "schedules": [], **(backups or {})}
     options = ClusterOptions(bin_dir, LONG_LEASE, {"backups": section, **group_options}, adjust_server=adjust, has_templates=has_templates)
+    options.adjust_configuration = adjust_configuration
 
     async def create_stanza(group: TestGroup) -> None:
         await BackedUpGroup(group, repositories).run("backup", "setup", "main", "--node", group.leader)

@@ -43,6 +43,7 @@ class ClusterOptions:
     """The address at which the others reach a member's Postgres, if they do so through a relay. The port is the same."""
     adjust_server: Callable[[str, PostgresServer], None] = lambda _name, _server: None
     """Called for each member's stopped server, before the agents start."""
+    adjust_configuration: Callable[[dict[str, Any]], None] = lambda _tree: None
     has_templates: bool = False
     """Keep template0 and template1, which makes the start slower."""
 
@@ -71,6 +72,7 @@ class Cluster(demo_cluster.Cluster):
             (secrets / "peer").touch(0o600)
             (secrets / "peer").write_text("00112233445566778899aabbccddeeff")
             tree |= {"coordination": dict(self.options.coordination), "api": {"peer_key_file": str(secrets / "peer")}}
+        self.options.adjust_configuration(tree)
         return tree | ({"notifications": dict(self.options.notifications)} if self.options.notifications else {})
 
 

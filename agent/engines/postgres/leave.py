@@ -17,6 +17,7 @@ from actions.postgres.sync_names import SetSyncNames
 from agent.configuration.model import Configuration
 from agent.engines.postgres.settings import instance_and_upstreams
 from agent.toolkit.polling import Polling
+from agent.toolkit.threads import in_thread
 
 STREAMING_WITHIN_S = 10.0
 
@@ -39,7 +40,7 @@ async def hand_back(configuration: Configuration, group: str, node: str) -> str:
                 return "a standby that is NOT replicating. If you keep it, check the primary and this server's log"
             login = f", with the password in {instance.passfile}" if instance.replication.password else ""
             return f"a standby: it keeps replicating through primary_conninfo in postgresql.auto.conf{login}"
-        if is_sealed(instance.data_dir):
+        if await in_thread(is_sealed, instance.data_dir):
             raise ActionError(
                 f"Postgres would start read-only next time. Start the agents again, run `quorate pause {group}`, then stop them"
             )

@@ -64,7 +64,7 @@ class ManagedSettings:
     async def start(self, start_server: StartServer) -> None:
         """Start the server with the wanted parameters. If it fails to, or locks clients out, start it with those of its last start."""
         self._is_reconciled = False
-        is_stopped = current_postmaster(self._instance.data_dir) is None
+        is_stopped = await in_thread(current_postmaster, self._instance.data_dir) is None
         fallback = await in_thread(self._prepare_start) if is_stopped else None
         self._is_trying_start = fallback is not None
         try:
@@ -83,7 +83,7 @@ class ManagedSettings:
         try:
             return await lockouts.start_and_log_in(wanted, start_server)
         except ActionError as error:
-            if isinstance(error, ActionTimeout) or current_postmaster(self._instance.data_dir) is not None:
+            if isinstance(error, ActionTimeout) or await in_thread(current_postmaster, self._instance.data_dir) is not None:
                 raise
             return str(error)
 
@@ -111,7 +111,7 @@ class ManagedSettings:
         try:
             await self._start_again(start_server)
         except ActionError:
-            if current_postmaster(self._instance.data_dir) is None:
+            if await in_thread(current_postmaster, self._instance.data_dir) is None:
                 await in_thread(self._withdraw_fallback, failed)
             raise
         if await lockouts.lockout_after_start(wanted) == reason:
@@ -124,7 +124,7 @@ class ManagedSettings:
             self._files.forget_failure()
 
     async def _start_again(self, start_server: StartServer) -> None:
-        if current_postmaster(self._instance.data_dir) is not None:
+        if await in_thread(current_postmaster, self._instance.data_dir) is not None:
             await Stop(self._instance, PostgresSession(self._instance)).apply(Guard())
         await start_server()
 
@@ -191,7 +191,7 @@ class ManagedSettings:
         try:
             if not await in_thread(is_initialised, self._instance.data_dir):
                 return []
-            is_stopped = current_postmaster(self._instance.data_dir) is None
+            is_stopped = await in_thread(current_postmaster, self._instance.data_dir) is None
             failure = None if is_stopped else await lockouts.admin_failure(wanted)
             if is_stopped or self._is_trying_start or (failure is not None and failure.reason in TRANSIENT_REASONS):
                 self._is_reconciled = False
@@ -209,7 +209,7 @@ class ManagedSettings:
         """Validate the parameters, and write those of a stopped server, which an operator may start. The rules wait for its start."""
         if not await in_thread(self._files.is_in_place, wanted.text):
             await self._validate(wanted)
-            if current_postmaster(self._instance.data_dir) is None and not self._is_trying_start:
+            if await in_thread(current_postmaster, self._instance.data_dir) is None and not self._is_trying_start:
                 await in_thread(self._files.write, wanted.text)
 
     async def _validate(self, wanted: WantedSettings) -> None:
@@ -282,7 +282,7 @@ class ManagedSettings:
 
     async def _load(self, contents: Contents) -> None:
         await in_thread(self._files.put, contents)
-        request_reload(self._instance.data_dir)
+        await in_thread(request_reload, self._instance.data_dir)
 
     async def _hba_file(self) -> str:
         session = PostgresSession(self._instance)

@@ -60,7 +60,9 @@ async def record_start(instance: RedisInstance) -> None:
     with contextlib.suppress(ActionError, OSError):
         async with _session(instance, RECORD_TIMEOUT_S) as session:
             digests = {item: conceal(value) for item, value in (await _read(instance, session)).items()}
-            record = json.dumps({"process": find_server(instance.data_dir), "digests": digests, "files": await _file_digests(instance)})
+            record = json.dumps(
+                {"process": await in_thread(find_server, instance.data_dir), "digests": digests, "files": await _file_digests(instance)}
+            )
             await in_thread(files.replace, instance.data_dir / START_FILE, record, durable=False)
 
 

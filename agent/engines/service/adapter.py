@@ -16,6 +16,7 @@ import contextlib
 import os
 import subprocess
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 import structlog
@@ -29,6 +30,7 @@ from agent.decision.command import RejoinMode
 from agent.decision.lease import Position, Promotion
 from agent.decision.view import ServiceState, ServiceView
 from agent.engines.instances import log_of
+from agent.engines.local_server import DiskPoll, DiskStalled
 from agent.engines.service.container import ServiceContainer, container_of
 from agent.engines.service.health import STARTUP_GRACE_S, Health
 from agent.engines.service.processes import (
@@ -45,7 +47,7 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.polling import Polling
 from agent.toolkit.system.machine import boot_id
 from agent.toolkit.system.program import Credentials
-from agent.toolkit.threads import in_thread
+from agent.toolkit.threads import JobTimeout, Worker, in_thread
 from agent.watchdog.deadline import Target, TargetKind
 from agent.watchdog.process import is_hidden, start_ticks
 from agent.watchdog.process_access import NoProcessAccess, inspect, require_access
@@ -57,6 +59,7 @@ log = structlog.get_logger()
 POLL_S = 0.01
 APPEAR_TIMEOUT_S = 1.0
 """How long the processes may take to appear in their directory or cgroup, after a start command or systemd has returned."""
+MARKER_TIMEOUT_S = 1.0
 FAILED_FENCE_DELAY_S = 0.5
 """The minimum duration of a failed fence, because it is retried at once."""
 KILLS_BEFORE_DOCKER = 50
@@ -81,16 +84,16 @@ class ServiceAdapter:
         self._clock = clock
         self._is_everywhere = section.runs == "everywhere"
         is_killed = target is not None and not self._is_everywhere
-        self.data_dir = Path(target.data_dir) if target is not None and is_killed else None
+        self.data_dir = Path(os.path.realpath(target.data_dir)) if target is not None and is_killed else None
         self.guarded_as = TargetKind(target.kind) if target is not None and is_killed else TargetKind.ADDRESSES
         self.owner_uid = os.getuid() if target is None else target.uid
         self._is_ready = False
         """Whether `start` has put it on standby, and nothing has happened to it since."""
-        self._is_promoted: bool | None = None
-        """Whether this node was promoted, or None if this agent process does not know.
-
-        With `runs: everywhere` the marker file then decides.
-        """
+        self._is_promoted = self._is_everywhere and self._has_marker()
+        self._disk = DiskPoll(clock)
+        """It keeps the scans in order, so that a poll never applies an older one than an action has seen."""
+        self._marker_writer = Worker("quorate-marker")
+        self._main_pid: int | None = None
         self._has_pending_start = section.unit is not None and not self._is_everywhere and self._has_marker()
         """Whether systemd may still start it, because a start failed or an earlier agent process did not see it finish."""
         self._start_error = ""
@@ -113,14 +116,16 @@ class ServiceAdapter:
         """Record the status of a check. Return whether the check concerns this service."""
         return self._health.on_check_result(check, status, sentence)
 
-    async def read(self, timeout_s: float) -> ServiceView:  # noqa: ARG002 - the service is not queried
+    async def read(self, timeout_s: float) -> ServiceView:
         if self._container is not None:
             await self._container.poll()
         try:
             self._require_access()
+            is_running = await self._is_running(timeout_s)
+        except DiskStalled as error:
+            return ServiceView(ServiceState.UNKNOWN, position=FIXED_POSITION, sealed=True, sentence=str(error))
         except NoProcessAccess as error:
             return ServiceView(ServiceState.UNKNOWN, position=FIXED_POSITION, sealed=True, unhealthy_reason=str(error))
-        is_running = self._is_running()
         if self._container is not None and not self._container.is_known and not is_running:
             return ServiceView(ServiceState.UNKNOWN, position=FIXED_POSITION, sealed=True, unhealthy_reason=self._container.start_error)
         if self._unfenceable_reason:  # it counts as active, so that no other node starts a second instance
@@ -138,7 +143,7 @@ class ServiceAdapter:
             )
         if is_running is not self._is_everywhere:  # it exited by itself, or was started from outside
             self._is_ready = False
-        is_active = is_running and (not self._is_everywhere or self._is_active_here())
+        is_active = is_running and (not self._is_everywhere or self._is_promoted)
         inactive_state = ServiceState.STANDBY if self._is_ready else ServiceState.DOWN
         state = ServiceState.PRIMARY if is_active else inactive_state
         container_problem = "" if self._container is None else self._container.problem(is_active=is_active)
@@ -156,28 +161,34 @@ class ServiceAdapter:
         return self._target
 
     def main_pid(self) -> int | None:
-        return next(iter(self._pids()), None)
+        return self._main_pid
 
     def _require_access(self) -> None:
         """A unit or container is found by its cgroup, which needs no access to its processes."""
         if self.guarded_as is TargetKind.FOLDER:
             require_access(self.owner_uid)
 
-    def _is_running(self) -> bool:
-        return self._target is None or bool(self._pids()) or (self._container is not None and self._container.is_running_invisibly)
+    async def _is_running(self, timeout_s: float = 0.0) -> bool:
+        if self._target is None or await self._pids(timeout_s):
+            return True
+        return self._container is not None and self._container.is_running_invisibly
 
-    def _pids(self) -> tuple[int, ...]:
+    async def _pids(self, timeout_s: float = 0.0) -> tuple[int, ...]:
+        if (target := self._target) is None:
+            return ()
         exited = [child for child in self._children if child.poll() is not None]
         self._children = [child for child in self._children if child not in exited]
-        pids = () if self._target is None else pids_of(self._target)
-        if not pids and not self._is_everywhere and self._target is not None and self._target.kind == TargetKind.FOLDER:
-            known = (*self._known_processes, *with_start_times(tuple(child.pid for child in self._children)))
+        known = (*self._known_processes, *with_start_times(tuple(child.pid for child in self._children)))
+        pids, has_moved, real_path = await self._disk.read(partial(in_thread, _scan, target, known), timeout_s)
+        self.data_dir = self.data_dir and real_path
+        if not pids and not self._is_everywhere and target.kind == TargetKind.FOLDER:
             has_daemonised = self._has_just_started() and any(child.returncode == 0 for child in exited)  # it went into the background
-            if has_daemonised or any(map(is_running_elsewhere, known)):
+            if has_daemonised or has_moved:
                 self._mark_unfenceable()
         if not pids and self._is_everywhere:  # it is never fenced, so its parent need not inspect it
             pids = tuple(child.pid for child in self._children if is_hidden(child.pid))
         self._known_processes = () if self._started_at is None else tuple(with_start_times(pids))
+        self._main_pid = next(iter(pids), None)
         return pids
 
     def _mark_unfenceable(self) -> None:
@@ -189,11 +200,6 @@ class ServiceAdapter:
 
     def _has_just_started(self) -> bool:
         return self._started_at is not None and observer_elapsed_s(self._started_at, self._clock.now()) < STARTUP_GRACE_S
-
-    def _is_active_here(self) -> bool:
-        if self._is_promoted is None:
-            self._is_promoted = self._has_marker()
-        return self._is_promoted
 
     def _has_marker(self) -> bool:
         """Return whether the marker file exists and was written since the last boot."""
@@ -216,7 +222,7 @@ class ServiceAdapter:
             self._has_checked_autostart = True
             if reason := await in_thread(autostart_problem, self._section):
                 log.warning("unit.starts_without_lease", reason=reason)
-        if self._is_everywhere and not self._is_running():
+        if self._is_everywhere and not await self._is_running():
             await guard.step("start")
             await self._start()
         self._is_ready = True
@@ -224,13 +230,15 @@ class ServiceAdapter:
     async def stop(self, guard: Guard) -> Position | None:
         """Deactivate the service. With `runs: leader` it is stopped, and killed if that takes too long."""
         await guard.step("stop")
-        self._demote()
+        await self._demote()
         if self._is_everywhere:
             return FIXED_POSITION
         try:
             async with asyncio.timeout(self._section.stop_timeout):
                 await self._request_stop()
-                await Polling(None, POLL_S).until(lambda: not self._is_running())
+                async for _ in Polling(None, POLL_S):
+                    if not await self._is_running():
+                        break
             if self._unfenceable_reason:
                 raise ActionError(self._unfenceable_reason)
         except (TimeoutError, ActionError):
@@ -239,7 +247,7 @@ class ServiceAdapter:
         return FIXED_POSITION
 
     async def fence(self, guard: Guard) -> None:  # noqa: ARG002 - always permitted, and no step is journaled
-        self._demote()
+        await self._demote()
         if not self._is_everywhere:
             await self._kill(self._section.stop_timeout)
 
@@ -260,8 +268,8 @@ class ServiceAdapter:
         await guard.step("promote")
         if self._is_everywhere:
             self._is_promoted = True
-            with contextlib.suppress(OSError):  # on a full disk, a restarted agent just promotes again
-                self._marker.write_text(boot_id(), encoding="ascii")
+            with contextlib.suppress(ActionError):  # on a full disk, a restarted agent just promotes again
+                await self._write_marker(MARKER_TIMEOUT_S)
         else:
             self._started_at = self._clock.now()
             try:
@@ -288,25 +296,32 @@ class ServiceAdapter:
 
     async def close(self) -> None:
         """Stop polling the container. The service keeps running."""
+        self._marker_writer.stop()
         if self._container is not None:
             await self._container.close()
 
     # ------------------------------------------------------------------ processes
 
-    def _demote(self) -> None:
+    async def _demote(self) -> None:
         self._is_ready = self._is_promoted = False
         self._started_at = None
-        if not self._has_pending_start:
-            self._remove_marker()
+        if self._is_everywhere:
+            await self._remove_marker()
 
-    def _remove_marker(self) -> None:
-        with contextlib.suppress(OSError):  # a restarted agent then fences once more than necessary
-            self._marker.unlink(missing_ok=True)
+    async def _write_marker(self, timeout_s: float) -> None:
+        try:
+            await self._marker_writer.run(lambda _: self._marker.write_text(boot_id(), encoding="ascii"), timeout_s)
+        except (OSError, JobTimeout) as error:
+            raise ActionError(f"cannot write {self._marker}: {getattr(error, 'strerror', 'timed out')}") from None
+
+    async def _remove_marker(self) -> None:
+        with contextlib.suppress(OSError, JobTimeout):  # a restarted agent then fences once more than necessary
+            await self._marker_writer.run(lambda _: self._marker.unlink(), MARKER_TIMEOUT_S)
 
     async def _start(self) -> None:
         """Start the service, and wait until it runs and accepts connections on its port, if it has one. Raises ActionError."""
         section = self._section
-        credentials = self._credentials()
+        credentials = await in_thread(self._credentials)
         if section.unit is not None:
             await self._start_unit(section.unit)
         elif self._container is not None:
@@ -315,7 +330,7 @@ class ServiceAdapter:
             await run_service_command(section.start, section.start_timeout, credentials)
         elif section.program is not None:
             assert section.directory is not None
-            log_file = log_of(section.directory)
+            log_file = await in_thread(log_of, section.directory)
             self._children.append(await in_thread(start_program, section.program, section.directory, log_file, credentials))
         else:
             raise ActionError("the service is not running, and no way to start it is configured")
@@ -324,7 +339,7 @@ class ServiceAdapter:
             raise ActionError(self._unfenceable_reason or "the service was started but is not running")
         if section.port is not None:
             await wait_for_port("127.0.0.1", section.port, section.start_timeout)
-            if not self._is_running():
+            if not await self._is_running():
                 raise ActionError("the service was started but has exited")
         self._health.record_start(self._clock.now())
 
@@ -335,16 +350,13 @@ class ServiceAdapter:
             return
         if not await in_thread(is_systemd_responding, unit):
             raise ActionError("systemd is not responding")  # no start was requested, so none can be pending
-        try:
-            self._marker.write_text(boot_id(), encoding="ascii")
-        except OSError as error:
-            raise ActionError(f"cannot write {self._marker}: {error.strerror}") from None
+        await self._write_marker(self._section.start_timeout)
         try:
             await run_service_command(command, self._section.start_timeout, {})
         except BaseException:  # this includes cancellation by a fence
             self._has_pending_start = True
             raise
-        self._clear_pending_start()
+        await self._clear_pending_start()
 
     async def _stop_unit(self, unit: str) -> None:
         """Stop the unit, which also cancels a pending start job."""
@@ -355,11 +367,11 @@ class ServiceAdapter:
                 has_pending_start, unit
             ):  # a user who may not stop it could not start it either
                 raise
-        self._clear_pending_start()
+        await self._clear_pending_start()
 
-    def _clear_pending_start(self) -> None:
+    async def _clear_pending_start(self) -> None:
         self._has_pending_start = False
-        self._remove_marker()
+        await self._remove_marker()
 
     async def _wait_until_running(self) -> bool:
         """Return whether its processes are found. Those that a command or systemd started may need a moment to appear."""
@@ -387,9 +399,9 @@ class ServiceAdapter:
         elif self._container is not None:
             await self._container.stop(section.stop_timeout)
         elif section.stop is not None:
-            await run_service_command(section.stop, section.stop_timeout, self._credentials())
+            await run_service_command(section.stop, section.stop_timeout, await in_thread(self._credentials))
         else:  # an earlier agent process may have started it
-            await in_thread(terminate, self._pids() or tuple(child.pid for child in self._children))
+            await in_thread(terminate, await self._pids() or tuple(child.pid for child in self._children))
 
     async def _kill(self, timeout_s: float) -> None:
         """Kill the service's processes until none is left. Raises ActionError if any remain after `timeout_s`."""
@@ -400,18 +412,19 @@ class ServiceAdapter:
             self._require_access()
             async with asyncio.timeout(timeout_s):
                 while empty_scans < EMPTY_SCANS_REQUIRED:
-                    empty_scans = 0 if kill_target(self._target) else empty_scans + 1
+                    empty_scans = 0 if await in_thread(kill_target, self._target) else empty_scans + 1
                     attempts += 1
                     if attempts == KILLS_BEFORE_DOCKER and self._container is not None:
                         with contextlib.suppress(ActionError):
                             await self._container.engine.kill(self._container.name)
                     await asyncio.sleep(POLL_S / 5)
         except TimeoutError:
-            raise ActionError(f"processes of the service are still running after SIGKILL: {', '.join(map(str, self._pids()))}") from None
+            remaining = ", ".join(map(str, await self._pids()))
+            raise ActionError(f"processes of the service are still running after SIGKILL: {remaining}") from None
         except OSError as error:
             await asyncio.sleep(FAILED_FENCE_DELAY_S)
             raise ActionError(f"cannot kill the processes of the service: {error.strerror}") from None
-        self._pids()
+        await self._pids()
         try:
             if self._container is not None:
                 await self._container.complete_kill()
@@ -426,6 +439,12 @@ class ServiceAdapter:
 
     def _credentials(self) -> Credentials:
         return privileges_for(self._section.os_user)
+
+
+def _scan(target: Target, known: tuple[tuple[int, int], ...]) -> tuple[tuple[int, ...], bool, Path]:
+    """Return the target's processes, whether there is none although a known one still runs, and the target's real path."""
+    pids = pids_of(target)
+    return pids, not pids and any(map(is_running_elsewhere, known)), Path(os.path.realpath(target.data_dir))
 
 
 def terminate(pids: tuple[int, ...]) -> None:

@@ -17,6 +17,7 @@ from agent.configuration.sections.instances import Service as Section
 from agent.engines.service.processes import MOUNTS, cgroup_root, kill_during, slice_directory
 from agent.toolkit.background_import import import_in_thread
 from agent.toolkit.clients.docker_client import SDK_MODULE, Container, ContainerState
+from agent.toolkit.threads import in_thread, lock_of
 from agent.toolkit.waiting import cancel_and_wait
 from agent.watchdog.deadline import Target, TargetKind
 from agent.watchdog.targets import can_kill, pids_of
@@ -140,7 +141,7 @@ class ServiceContainer:
         await self.refresh()
         if self.start_error:
             raise ActionError(self.start_error)
-        if self._has_ended_unnoticed():
+        if await in_thread(self._has_ended_unnoticed):
             await self.engine.stop(self.name, timeout_s)  # waits until Docker notices the exit; it starts nothing before that
         await self.engine.start(self.name, timeout_s)
         await self.refresh()
@@ -173,7 +174,7 @@ class ServiceContainer:
 
         The link is left unchanged while its current control group still has processes of another container.
         """
-        current_cgroup = self._link.readlink() if self._link.is_symlink() else None
+        current_cgroup = await in_thread(lambda: self._link.readlink() if self._link.is_symlink() else None)
         cgroup = cgroup_of_process(container.pid, container.container_id) if container.has_processes else None
         if cgroup is not None:
             self._last_visible_id = container.container_id
@@ -186,14 +187,20 @@ class ServiceContainer:
             return
         if cgroup is None:
             cgroup = default_cgroup(container, has_systemd=await self.engine.has_systemd_cgroups())
-        self._conflict = ""
-        if cgroup != current_cgroup and pids_of(self.target):
-            self._conflict = f"a new container is named {self.name}, but the previous one is still running. Stop one of them"
-        elif cgroup != current_cgroup:
+        is_linked = cgroup == current_cgroup or await in_thread(self._relink, cgroup)
+        self._conflict = (
+            "" if is_linked else f"a new container is named {self.name}, but the previous one is still running. Stop one of them"
+        )
+
+    def _relink(self, cgroup: Path) -> bool:
+        with lock_of(self._link):
+            if pids_of(self.target):
+                return self._link.readlink() == cgroup
             new_link = self._link.with_name(f"{self._link.name}.new")
             new_link.unlink(missing_ok=True)
             new_link.symlink_to(cgroup)
             new_link.replace(self._link)
+        return True
 
     def _has_ended_unnoticed(self) -> bool:
         """Return whether Docker's last reply names a process that is gone. Docker learns of an exit later than the kernel."""

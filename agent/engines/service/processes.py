@@ -13,6 +13,7 @@ from typing import Any
 from actions.base import ActionError
 from actions.program_service import privileges_for
 from agent.configuration.sections.instances import Service as Section
+from agent.toolkit.threads import in_thread
 from agent.watchdog.deadline import Target, TargetKind
 from agent.watchdog.targets import can_kill, kill_target
 
@@ -126,7 +127,7 @@ async def kill_during(target: Target, stopping: Coroutine[Any, Any, object]) -> 
     task = asyncio.create_task(stopping)
     try:
         while not task.done():
-            kill_target(target)
+            await in_thread(kill_target, target)
             await asyncio.wait({task}, timeout=KILL_INTERVAL_S)
     finally:
         task.cancel()

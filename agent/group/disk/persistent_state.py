@@ -185,6 +185,10 @@ class PersistentGroupState:
         await self._save(lambda state: replace(state, told=LastHookRun(epoch, role)))
 
     @property
+    def is_saving(self) -> bool:
+        return self._lock.locked()
+
+    @property
     def last_hook_run(self) -> LastHookRun | None:
         """The epoch and role for which the hooks last ran."""
         return self.state.told

@@ -95,14 +95,14 @@ class WatchdogClient:
             return
         self._reap()
         polling = Polling(START_TIMEOUT_S if spawn or wait else 0, POLL_INTERVAL_S, self._clock)
-        connection = self._try_connect()
+        connection = await self._try_connect()
         if connection is None and spawn:
             await in_thread(self._spawn_watchdog)
         async for _ in polling:
-            if connection := connection or self._try_connect():
+            if connection := connection or await self._try_connect():
                 break
         if connection is None:
-            raise WatchdogError(f"cannot connect to a watchdog in {self._state_dir}{self._last_log_line() if spawn else ''}")
+            raise WatchdogError(f"cannot connect to a watchdog in {self._state_dir}{await self._last_log_line() if spawn else ''}")
         self._attach(connection)
         await self._handshake()
 
@@ -110,7 +110,12 @@ class WatchdogClient:
         self._socket = connection
         asyncio.get_running_loop().add_reader(connection, self._on_readable)
 
-    def _try_connect(self) -> socket.socket | None:
+    async def _try_connect(self) -> socket.socket | None:
+        with contextlib.suppress(TimeoutError):
+            return await asyncio.wait_for(in_thread(self._connect_socket), START_TIMEOUT_S)
+        return None
+
+    def _connect_socket(self) -> socket.socket | None:
         """Connect to the socket, or return None. The path goes through /proc, because a socket path is limited to 107 bytes."""
         connection = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET | socket.SOCK_CLOEXEC | socket.SOCK_NONBLOCK)
         dir_fd = -1
@@ -189,9 +194,10 @@ class WatchdogClient:
         except OSError as error:
             raise WatchdogError(f"cannot start the watchdog: {error.strerror} ({error.filename or self._state_dir})") from error
 
-    def _last_log_line(self) -> str:
+    async def _last_log_line(self) -> str:
         with contextlib.suppress(OSError):
-            lines = (self._state_dir / protocol.LOG_FILE).read_bytes()[-1000:].decode("utf-8", "replace").splitlines()
+            content = await asyncio.wait_for(in_thread((self._state_dir / protocol.LOG_FILE).read_bytes), START_TIMEOUT_S)
+            lines = content[-1000:].decode("utf-8", "replace").splitlines()
             return f"; its last log line is: {lines[-1]}" if lines else ""
         return ""
 
@@ -219,10 +225,11 @@ class WatchdogClient:
     ) -> None:
         """Register a service. The watchdog holds it read-only from now on, and fences it when its deadline passes. Idempotent.
 
-        `addresses`, such as `192.0.2.100/24`, are removed from this host once the service is fenced. `kind` determines how `data_dir` is
-        interpreted. `initial` is the deadline of a service that already accepts writes; it is refused if the service was ever guarded.
+        `addresses`, such as `192.0.2.100/24`, are removed from this host once the service is fenced. `data_dir` has no symbolic links,
+        and `kind` determines how it is interpreted. `initial` is the deadline of a service that already accepts writes; it is refused if
+        the service was ever guarded.
         """
-        request = protocol.Register(group, _real_path(data_dir), uid, fence_budget_s, addresses, kind.value)
+        request = protocol.Register(group, str(data_dir or ""), uid, fence_budget_s, addresses, kind.value)
         if initial is not None:
             request = request._replace(
                 epoch=initial.epoch, boot_ns=initial.deadline.boot_ns, raw_ns=initial.deadline.raw_ns, nonce=initial.nonce
@@ -307,7 +314,7 @@ class WatchdogClient:
     async def _recheck(self, previous_greeting: protocol.Greeting) -> None:
         """Reconnect to the watchdog. If the same process responds, it still has all its state. Otherwise it counts as dead."""
         try:
-            connection = self._try_connect()
+            connection = await self._try_connect()
             if connection is None:
                 raise WatchdogError("the watchdog's socket refuses connections")
             self._attach(connection)
@@ -375,10 +382,6 @@ class WatchdogClient:
             connection.close()
         if self._pending is not None and not self._pending.done():
             self._pending.set_exception(ConnectionResetError("the watchdog's socket closed"))
-
-
-def _real_path(path: Path | None) -> str:
-    return "" if path is None else os.path.realpath(path)
 
 
 def _validated(request: protocol.Register, target: Path | str) -> protocol.Register:

@@ -20,6 +20,7 @@ from agent.reporting.group_status import is_streaming
 from agent.toolkit.instant import observer_elapsed_s
 from agent.toolkit.polling import Polling
 from agent.toolkit.text import size_text
+from agent.toolkit.threads import in_thread
 from agent.toolkit.time_text import format_time
 from agent.toolkit.units import format_elapsed
 
@@ -96,7 +97,7 @@ class PostgresBackup(JobKind[BackupParameters, BackupResults]):
 
     async def back_up(self, context: JobContext[BackupResults]) -> None:
         self._require_backups_section()
-        stanza = stanza_of(self.host.configuration, self.subject, self.host.node)
+        stanza = await in_thread(stanza_of, self.host.configuration, self.subject, self.host.node)
         remaining = await self._remaining_repositories(stanza, context.results)
         failures = []
         context.progress("waiting for a checkpoint")

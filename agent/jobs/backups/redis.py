@@ -83,7 +83,7 @@ async def take_snapshot(
     host: Host, group: str, context: JobContext[Any], only_repo: int | None = None, *, prunes: bool = True
 ) -> tuple[tuple[StoredSnapshot, ...], str]:
     """Back up this member. Return the stored snapshots, and why the other repositories failed."""
-    restic = restic_of(host.configuration, group, host.node)
+    restic = await in_thread(restic_of, host.configuration, group, host.node)
     keep_s = restic_section(host.configuration, group).keep
     await in_thread(lambda: (restic.program(), restic.variables()))
     file = await context.scratch_dir(restic.instance.data_dir) / FILE_NAME

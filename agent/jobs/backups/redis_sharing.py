@@ -20,6 +20,7 @@ from agent.node.wiring import open_coordinator
 from agent.reporting.backup_status import RepositoryStatus
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import QuorateError
+from agent.toolkit.threads import in_thread
 
 REQUEST_TIMEOUT_S = 3.0
 MAX_AGE_S = 1800.0
@@ -71,7 +72,7 @@ async def sharing_problem(configuration: Configuration, group: str, node: str, n
         return ""
     clock = SystemClock()
     others = []
-    local = RepositoryObservation(await restic_of(configuration, group, node).identity(number), clock.wall_s())
+    local = RepositoryObservation(await (await in_thread(restic_of, configuration, group, node)).identity(number), clock.wall_s())
     with contextlib.suppress(QuorateError, OSError):
         coordinator = await open_coordinator(configuration, clock, configuration.nodes[node].site)
         try:

@@ -360,7 +360,7 @@ class KillDrill(FailoverDrill):
 
     async def _interrupt(self, context: Context) -> None:
         target = self._target()
-        if target is None or not can_kill(target):
+        if target is None or not await in_thread(can_kill, target):
             raise JobRefused(f"the agent on {self.host.node} cannot find the processes of the service, or may not kill them")
         pids = await in_thread(kill_target, target)
         if not pids:

@@ -20,6 +20,7 @@ from agent.jobs.restores.scratch import file_system_bytes
 from agent.reporting.job_status import JobOutcome
 from agent.toolkit.instant import observer_elapsed_s
 from agent.toolkit.text import pluralise, size_text
+from agent.toolkit.threads import in_thread
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +65,7 @@ class RedisRestoreDrill(JobKind[Parameters, Results]):
         context.record(replace(context.results, directory=drill_rules.directory_text(settings)))
         clock = self.host.clock
         results = context.results
-        restic = restic_of(self.host.configuration, self.subject, self.host.node)
+        restic = await in_thread(restic_of, self.host.configuration, self.subject, self.host.node)
         started = clock.now()
         started_wall_s = clock.wall_s()
         parent = settings.dir or restic.instance.data_dir

@@ -24,6 +24,7 @@ from agent.node.start_files import start_files
 from agent.preconditions.definition import Context, Observation, Scope, failed, precondition
 from agent.toolkit.files import is_locked
 from agent.toolkit.system.redis_programs import find_server_program
+from agent.toolkit.threads import in_thread
 from checks.network import RESOLVER, ProbeFailed
 
 RESOLVE_TIMEOUT_S = 2.0
@@ -179,7 +180,9 @@ async def api_address(context: Context) -> AsyncIterator[Observation]:
         try:
             test_socket.bind((address, port))
         except OSError as error:
-            if error.errno != errno.EADDRINUSE or not is_locked(context.configuration.state_dir / context.node / "agent.lock"):
+            if error.errno != errno.EADDRINUSE or not await in_thread(
+                is_locked, context.configuration.state_dir / context.node / "agent.lock"
+            ):
                 yield failed(
                     "", f"{key}: cannot listen on {entry.listen_address} ({BIND_ERROR_HINTS.get(error.errno or 0, error.strerror)})"
                 )

@@ -21,7 +21,7 @@ _error = partial(precondition, Scope.MEMBER, Severity.INFO, only_in_check=True, 
 @_error(consequence="the agent could not start the server", remedy="Correct the key that the message names")
 async def postgres_paths(context: Context) -> AsyncIterator[Observation]:
     """`data_dir`, `bin_dir` and `config_file` belong to the same cluster and major version."""
-    instance = with_owner(local_postgres(context))
+    instance = await in_thread(with_owner, local_postgres(context))
     main_file = ParameterFiles(instance).main_file
     if await in_thread(lambda: is_cluster(instance.data_dir) and not os.access(main_file, os.F_OK)):
         yield failed("config_file", f"{main_file} does not exist on {context.node}", remedy="Correct `config_file`")
@@ -37,5 +37,5 @@ async def pgbackrest_version(context: Context) -> AsyncIterator[Observation]:
     from actions.postgres.pgbackrest_support import support_problem  # noqa: PLC0415 - only a group with backups needs it
     from agent.engines.postgres.backups import stanza_of  # noqa: PLC0415 - the same
 
-    if problem := await support_problem(stanza_of(context.configuration, context.group_name, context.node)):
+    if problem := await support_problem(await in_thread(stanza_of, context.configuration, context.group_name, context.node)):
         yield failed("", problem)

@@ -20,6 +20,7 @@ from agent.engines.postgres.settings import commit_policy
 from agent.engines.postgres.wanted_settings import validate_parameters, wanted_settings
 from agent.preconditions.definition import Context, Observation, Scope, failed, precondition, unknown
 from agent.preconditions.local_postgres import local_postgres
+from agent.toolkit.threads import in_thread
 from checks.base import RunLog
 from checks.network import ProbeFailed, Progress, Reason
 from checks.postgres.client import Connection, connect, query_value
@@ -99,7 +100,7 @@ async def replication_settings(context: Context) -> AsyncIterator[Observation]:
 @_error(consequence="the agent would not apply the parameters", remedy="Correct the value")
 async def valid_parameters(context: Context) -> AsyncIterator[Observation]:
     """Postgres accepts `postgres.parameters`."""
-    instance = with_owner(local_postgres(context))
+    instance = await in_thread(with_owner, local_postgres(context))
     try:
         await validate_parameters(instance, wanted_settings(context.configuration, context.group_name, context.node))
     except SettingsRefused as error:

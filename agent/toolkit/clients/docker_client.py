@@ -22,9 +22,8 @@ from urllib.parse import SplitResult, urlsplit
 from agent.toolkit.background_import import import_in_thread
 from agent.toolkit.clients.relay import Relay, ReplyTooLarge
 from agent.toolkit.clients.swarm import SwarmService, parse_service, parse_task
-from agent.toolkit.connections import Streams, first_reachable, open_stream
+from agent.toolkit.connections import Streams, connect_to
 from agent.toolkit.errors import QuorateError
-from agent.toolkit.resolver import addresses_of
 from agent.toolkit.security.tls import Tls, TlsError
 from agent.toolkit.text import as_suffix, reason_of
 from agent.toolkit.threads import in_thread
@@ -271,7 +270,7 @@ class DockerClient:
         host = url.hostname or ""
         context = await self._in_thread(self._tls.context) if url.scheme == "https" else None
         port = url.port or (80 if context is None else 443)
-        return await first_reachable(await addresses_of(host), lambda address: open_stream(address, port, context, host))
+        return await connect_to(host, port, context)
 
     async def _in_thread(self, work: Callable[[], T]) -> T:
         def run() -> T:

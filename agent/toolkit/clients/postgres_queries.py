@@ -1,4 +1,4 @@
-"""Aborts a Postgres query at once, even if the server is frozen.
+"""Connects to Postgres with psycopg, and aborts a query at once, even if the server is frozen.
 
 When cancelled, psycopg first asks the server to cancel and waits (6 s were seen for a deadline of 1 s), so the socket is shut down instead.
 """
@@ -13,11 +13,29 @@ from collections.abc import Coroutine
 from typing import Any, TypeVar
 
 import psycopg
+from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
+from agent.toolkit.resolver import UnresolvedName, addresses_of
 from agent.toolkit.waiting import discard_error, wait_for_future
 
 T = TypeVar("T")
 _ABORT_GRACE_S = 1.0
+
+
+async def connect(conninfo: str = "", **parameters: str | int | None) -> psycopg.AsyncConnection[Any]:
+    """Open a connection to one host, in autocommit mode. Raises psycopg.Error. The caller enforces the deadline.
+
+    psycopg is given the host's addresses, because it would look them up in asyncio's pool of threads.
+    """
+    options = conninfo_to_dict(conninfo, **parameters)
+    host = str(options["host"])
+    if not options.get("hostaddr") and not host.startswith(("/", "@")):
+        try:
+            addresses = await addresses_of(host)
+        except UnresolvedName as error:
+            raise psycopg.OperationalError(str(error)) from None
+        options |= {"host": ",".join(host for _ in addresses), "hostaddr": ",".join(addresses)}
+    return await psycopg.AsyncConnection.connect(make_conninfo("", **options), autocommit=True, prepare_threshold=None)
 
 
 async def run_bounded(connection: psycopg.AsyncConnection[Any], operation: Coroutine[Any, Any, T], timeout_s: float | None = None) -> T:

@@ -9,9 +9,13 @@ import math
 import os
 import pwd
 import signal
+import subprocess
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextvars import ContextVar
 from typing import Any, Protocol, TypedDict, Unpack
+
+from agent.toolkit.threads import in_thread
+from agent.toolkit.waiting import shielded, wait_for_future
 
 KILL_WAIT_S = 0.5
 """How long to wait for a killed program. One that hangs in the kernel, as on a dead NFS mount, cannot exit."""
@@ -95,7 +99,7 @@ class _Pipe:
         self.ended: asyncio.Future[None] = self._loop.create_future()
         """Done when every process has closed the pipe, or when the output is too long."""
         self._fd, write_fd = os.pipe()
-        self.writer = stack.enter_context(io.FileIO(write_fd, "w"))
+        self.writer = io.FileIO(write_fd, "w")
         stack.callback(os.close, self._fd)
         os.set_blocking(self._fd, False)
         self._loop.add_reader(self._fd, self.read)
@@ -125,12 +129,11 @@ async def run_to_end(
     """
     if (supervisor := SUPERVISOR.get()) is not None:
         await supervisor.before_start()
-    async with _running(command, environment, (output,), cwd="/", **options) as (process, (pipe,)):
+    async with asyncio.timeout(timeout_s), _running(command, environment, (output,), cwd="/", **options) as (process, (pipe,)):
         try:
-            async with asyncio.timeout(timeout_s):
-                if supervisor is not None:
-                    await supervisor.after_start(process.pid)
-                return await process.wait()
+            if supervisor is not None:
+                await supervisor.after_start(process.pid)
+            return await shielded(in_thread(process.wait))
         finally:
             if process.returncode is None:
                 await _kill_group(process)
@@ -151,7 +154,7 @@ async def capture(command: tuple[str, ...], environment: Mapping[str, str], outp
                 for tail in (output, errors):
                     if tail.total_bytes > tail.max_total_bytes:
                         raise OutputTooLong(tail)
-            return await process.wait()
+            return await shielded(in_thread(process.wait))
         finally:
             await _kill_group(process)
 
@@ -159,22 +162,37 @@ async def capture(command: tuple[str, ...], environment: Mapping[str, str], outp
 @contextlib.asynccontextmanager
 async def _running(
     command: tuple[str, ...], environment: Mapping[str, str], outputs: tuple[Tail, ...], **options: Any
-) -> AsyncIterator[tuple[asyncio.subprocess.Process, list[_Pipe]]]:
-    """Start a program. Its standard output goes to the first of `outputs`, and its standard error to the last."""
+) -> AsyncIterator[tuple[subprocess.Popen[bytes], list[_Pipe]]]:
+    """Start a program in a thread, because its file may be on a hung disk. Its output goes to the first Tail, its errors to the last."""
+
+    def start() -> subprocess.Popen[bytes]:
+        with pipes[0].writer as stdout, pipes[-1].writer as stderr:
+            return subprocess.Popen(command, stdout=stdout, stderr=stderr, start_new_session=True, env=environment, **options)
+
+    def kill_when_started(_: object) -> None:
+        if starting.exception() is None:
+            _signal_group(starting.result())
+            in_thread(starting.result().wait)
+
     with contextlib.ExitStack() as stack:
-        options.setdefault("stdin", asyncio.subprocess.DEVNULL)
+        options.setdefault("stdin", subprocess.DEVNULL)
         pipes = [_Pipe(output, stack) for output in outputs]
-        process = await asyncio.create_subprocess_exec(
-            *command, stdout=pipes[0].writer, stderr=pipes[-1].writer, start_new_session=True, env=dict(environment), **options
-        )
-        for pipe in pipes:
-            pipe.writer.close()
+        starting = in_thread(start)
+        try:
+            process = await shielded(starting)
+        except asyncio.CancelledError:
+            starting.add_done_callback(kill_when_started)
+            await wait_for_future(starting, KILL_WAIT_S)
+            raise
         yield process, pipes
 
 
-async def _kill_group(process: asyncio.subprocess.Process) -> None:
+def _signal_group(process: subprocess.Popen[bytes]) -> None:
     with contextlib.suppress(ProcessLookupError, PermissionError):
         os.killpg(process.pid, signal.SIGKILL)
-    with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(KILL_WAIT_S):
-            await process.wait()
+
+
+async def _kill_group(process: subprocess.Popen[bytes]) -> None:
+    _signal_group(process)
+    if process.returncode is None:
+        await wait_for_future(in_thread(process.wait), KILL_WAIT_S)

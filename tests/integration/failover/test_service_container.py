@@ -95,7 +95,7 @@ async def test_container_is_stopped_by_its_signal_or_killed_after_the_timeout(do
     service = make_service(stop_timeout="500ms")
     await service.promote(None, (), GUARD)
     assert await service.stop(GUARD) is None, "the container had to be killed"
-    assert service.main_pid() is None
+    assert pids_of(service.target) == ()
 
 
 async def test_fence_kills_the_container_even_if_it_is_paused_or_docker_hangs(docker: DockerServer, make_service: ServiceFactory) -> None:
@@ -112,7 +112,7 @@ async def test_fence_kills_the_container_even_if_it_is_paused_or_docker_hangs(do
         started_s = time.monotonic()
         await service.fence(GUARD)
         assert time.monotonic() - started_s < WAIT_LIMIT_S, condition
-        assert service.main_pid() is None, condition
+        assert pids_of(service.target) == (), condition
         assert (await read(service)).state is ServiceState.DOWN
 
 
@@ -197,7 +197,7 @@ async def test_fenced_container_with_restart_always_stays_down(docker: DockerSer
     await eventually_async(lambda: has_state(service, ServiceState.PRIMARY), what="the manually started container is seen")
     await eventually_async(lambda: try_fence(service), 60.0, "a fence succeeds, retried as the agent would")
     assert state_of(docker).startswith("exited"), "Docker does not restart the container"
-    assert service.main_pid() is None
+    assert pids_of(service.target) == ()
 
 
 async def test_recreated_container_is_found_and_can_be_fenced(docker: DockerServer, make_service: ServiceFactory) -> None:
@@ -209,7 +209,7 @@ async def test_recreated_container_is_found_and_can_be_fenced(docker: DockerServ
     docker.cli("start", "job")
     await eventually_async(lambda: has_state(service, ServiceState.PRIMARY))
     await service.fence(GUARD)
-    assert service.main_pid() is None
+    assert pids_of(service.target) == ()
     await eventually_async(lambda: state_of(docker) == "exited 137")
 
 
@@ -241,7 +241,7 @@ async def test_watchdog_kills_the_container_when_the_agent_is_dead_and_docker_ha
         assert cgroup is not None
         eventually(lambda: len(pids_of(cgroup)) == 3, what="its shell has started both children")
         docker.freeze()
-        eventually(lambda: service.main_pid() is None, what="the deadline passed")
+        eventually(lambda: pids_of(service.target) == (), what="the deadline passed")
         docker.thaw()
         with contextlib.suppress(subprocess.CalledProcessError):  # the container may be killed before Docker reports it as started
             docker.cli("start", "job")

@@ -9,7 +9,9 @@ import asyncio
 import gzip
 import hashlib
 import json
+import sys
 import threading
+import traceback
 from collections.abc import Iterator
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -20,7 +22,7 @@ from aiohttp import web
 
 from actions.base import ActionError, ActionTimeout
 from actions.docker_engine import DockerEngine
-from agent.toolkit.clients import docker_sdk
+from agent.toolkit.clients import docker_client, docker_sdk
 from agent.toolkit.clients.docker_client import MAX_THREADS, Container, ContainerState
 from agent.toolkit.security.tls import server_context
 from tests.polling import WAIT_LIMIT_S, eventually_async
@@ -40,7 +42,8 @@ def http(status: int, body: object, header: str = "Server: fake") -> bytes:
 
 
 def docker_threads() -> int:
-    return sum(thread.name == "docker" for thread in threading.enumerate())
+    stacks = map(traceback.walk_stack, sys._current_frames().values())
+    return sum(any(frame.f_code.co_filename == docker_client.__file__ for frame, _ in stack) for stack in stacks)
 
 
 class FakeEngine:

@@ -61,13 +61,13 @@ async def test_singleton_is_standby_without_a_process_and_down_after_a_crash(tmp
     assert (await read(service)).state is ServiceState.DOWN
     await service.start(GUARD)
     assert (await read(service)).state is ServiceState.STANDBY
-    assert service.main_pid() is None
+    assert pids_of(service.target) == ()
     await service.promote(None, (), GUARD)
     assert (await read(service)).state is ServiceState.PRIMARY
     pid = service.main_pid()
     assert pid is not None
     os.kill(pid, signal.SIGKILL)
-    eventually(lambda: service.main_pid() is None)
+    eventually(lambda: pids_of(service.target) == ())
     assert (await read(service)).state is ServiceState.DOWN, "a crashed service is not a standby"
 
 
@@ -77,7 +77,7 @@ async def test_singleton_can_be_stopped_cleanly_and_fenced(tmp_path: Path, adapt
     assert await service.stop(GUARD) == FIXED_POSITION
     await service.promote(None, (), GUARD)
     await service.fence(GUARD)
-    assert service.main_pid() is None
+    assert pids_of(service.target) == ()
     assert (service.guarded_as, service.data_dir) == (TargetKind.FOLDER, tmp_path / "own")
 
 
@@ -99,7 +99,7 @@ async def test_service_is_killed_if_the_permission_expires_during_promotion(tmp_
 
     with pytest.raises(ActionTooLate):
         await service.promote(None, (), Guard(permit, _ignore_step))
-    assert service.main_pid() is None
+    assert pids_of(service.target) == ()
 
 
 async def test_service_that_runs_everywhere_leads_by_a_marker_file_and_survives_fencing(
@@ -115,7 +115,7 @@ async def test_service_that_runs_everywhere_leads_by_a_marker_file_and_survives_
     assert (await read(make_adapter(tmp_path, adapters, "everywhere"))).state is ServiceState.PRIMARY, "also for an agent that restarted"
     await service.fence(GUARD)
     assert (await read(service)).state is ServiceState.DOWN
-    assert service.main_pid() == pid
+    assert pids_of(service.target)[0] == pid
     assert (service.guarded_as, service.data_dir) == (TargetKind.ADDRESSES, None)
 
 
@@ -161,7 +161,7 @@ async def test_process_that_fencing_cannot_find_is_never_reported_as_stopped(
     await service.start(GUARD)
     with contextlib.suppress(ActionError):  # a program may be seen in its directory before it changes to another
         await service.promote(None, (), GUARD)
-    eventually(lambda: service.main_pid() is None)
+    eventually(lambda: pids_of(service.target) == ())
     status = await read(service)
     assert (status.state, "fencing cannot find it" in status.unhealthy_reason) == (ServiceState.PRIMARY, True), (
         "no other node may start a second instance"
@@ -198,7 +198,7 @@ async def test_service_that_exits_right_after_starting_stays_unhealthy(tmp_path:
     assert (await read(service)).unhealthy_reason == ""
     with contextlib.suppress(ActionError):  # it may be seen running before it exits
         await service.promote(None, (), GUARD)
-    eventually(lambda: service.main_pid() is None)
+    eventually(lambda: pids_of(service.target) == ())
     assert (await read(service)).unhealthy_reason.startswith("the service keeps failing to start")
     await service.fence(GUARD)
     await service.start(GUARD)

@@ -482,6 +482,8 @@ class MemberView:
     """Whether two agents use its name, so that it is unknown which service this heartbeat describes."""
     last_error: str = ""
     """Why it does not work, from group/last_error.py. Reported only; no rule reads it."""
+    lease_expiry: str = ""
+    """What was late when its lease last ran out, from group/lease_expiry.py. Reported only; no rule reads it."""
     refusal_cause: str = ""
     replay_lag_bytes: int | None = None
     inventory: Inventory | None = None

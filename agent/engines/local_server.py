@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 from actions.base import ActionError
 from actions.instance import Instance
 from actions.instance_process import Process, is_exiting, oldest_age_s
+from agent.decision.findings import Finding, Source, fault
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.threads import in_thread
@@ -21,6 +22,8 @@ from agent.watchdog.process_access import require_access
 MIN_DISK_TIMEOUT_S = 2.0
 """How long a poll waits for the disk, unless it would wait longer for the server."""
 
+STALLED = "the file system of the service does not respond"
+
 T = TypeVar("T")
 
 
@@ -28,7 +31,7 @@ class DiskStalled(ActionError):
     """A read of the service's files has been waiting for `stalled_s`."""
 
     def __init__(self, stalled_s: float) -> None:
-        super().__init__("the file system of the service does not respond")
+        super().__init__(STALLED)
         self.stalled_s = stalled_s
 
 
@@ -52,6 +55,10 @@ class DiskPoll:
                     return reading.result()
                 self._overdue = reading, started_at
             raise DiskStalled(observer_elapsed_s(self._overdue[1], self._clock.now()))
+
+    @property
+    def findings(self) -> tuple[Finding, ...]:
+        return () if self._overdue is None or self._overdue[0].done() else (fault(Source.SERVER, "stalled_files", STALLED),)
 
     async def close(self) -> None:
         if self._overdue is not None:

@@ -39,6 +39,7 @@ from agent.group.context import ExecutorContext
 from agent.group.failsafe_voter import clear_lost_mark_if_safe, save_settled_vote, store_promise_in_advance
 from agent.group.fences.state import armed_fences, should_release_watchdog
 from agent.group.last_error import after_command
+from agent.group.lease_expiry import LeaseExpiry
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, QuorateError, WatchdogError
 from agent.toolkit.files import StorageError
@@ -218,8 +219,11 @@ class GroupLoop:
     # ------------------------------------------------------------------ iterations
 
     async def _decision_loop(self) -> None:
+        expiry = LeaseExpiry(self.context)
+        wake_at = self._clock.now()
         while not self._stopping:
             self._wakeup.clear()
+            self._runtime_state.lease_expiry = expiry.observe(self._clock.now(), wake_at)
             wake_at = self._iterate()
             delay_s = max(DEBOUNCE_S, remaining_s(wake_at, self._clock.now()))
             await wait_for_event(self._wakeup, delay_s)

@@ -138,6 +138,7 @@ class GroupRuntimeState:
     host: str = ""
     """The host and process of this agent, for display."""
     failure: Failure | None = None
+    lease_expiry: str = ""
     coordinator_errors: Mapping[str, str] = field(default_factory=dict)
     """The error of the last request of each kind, until a request of that kind succeeds."""
     store: str | None = None
@@ -520,6 +521,7 @@ class GroupRuntimeState:
             epoch_state=self._epoch_state(),
             consent=self._valid_consent(),
             diverged=self.diverged,
+            lease_expiry=self.lease_expiry,
             last_error=last_error(self.failure, service, next(iter(self.coordinator_errors.values()), "")),
             inventory=for_heartbeat(service.inventory, others),
             reads_recent_history=True,

@@ -10,8 +10,11 @@ from pathlib import Path
 
 from agent.decision.severity import Severity
 from agent.preconditions.definition import Context, Observation, failed, passed, unknown
+from agent.toolkit.connections import first_reachable
+from agent.toolkit.resolver import addresses_of
 from agent.toolkit.security.certificates import Certificate, parse_certificate, read_certificates
 from agent.toolkit.security.tls import Tls, TlsError
+from agent.toolkit.threads import in_thread
 
 DAY_S = 86400.0
 WARNING_S = 14 * DAY_S
@@ -71,12 +74,16 @@ def file_in_use(context: Context, server: str, served: Certificate, file: Path) 
     )
 
 
-def served_certificate(host: str, port: int, tls: Tls, request: bytes = b"", consent: bytes = b"") -> Certificate | None:
-    """Return the certificate that a server presents. It blocks, and raises one of HANDSHAKE_ERRORS. Nothing is verified.
+async def served_certificate(host: str, port: int, tls: Tls, request: bytes = b"", consent: bytes = b"") -> Certificate | None:
+    """Return the certificate that a server presents. Raises one of HANDSHAKE_ERRORS. Nothing is verified.
 
     `request` is sent before the handshake. A server that does not answer it with `consent` has no TLS, and the result is None.
     """
-    with socket.create_connection((host, port), HANDSHAKE_TIMEOUT_S) as connection:
+    return await first_reachable(await addresses_of(host), lambda ip: in_thread(_shake_hands, (ip, port), host, tls, request, consent))
+
+
+def _shake_hands(address: tuple[str, int], host: str, tls: Tls, request: bytes, consent: bytes) -> Certificate | None:
+    with socket.create_connection(address, HANDSHAKE_TIMEOUT_S) as connection:
         if request:
             connection.sendall(request)
             if connection.recv(len(consent)) != consent:

@@ -87,14 +87,14 @@ def https_urls(context: Context) -> list[str]:
     return [url for url in connection_of(context).urls if url.startswith("https:")]
 
 
-def certificate_expiries(context: Context) -> Iterator[Observation]:
-    """Examine the certificate at each `https` URL. This blocks."""
+async def certificate_expiries(context: Context) -> AsyncIterator[Observation]:
+    """Examine the certificate at each `https` URL."""
     connection = connection_of(context)
     tls = connection.client_tls
     for url in https_urls(context):
         address = urlsplit(url)
         try:
-            certificate = served_certificate(address.hostname or "", address.port or HTTPS_PORT, tls)
+            certificate = await served_certificate(address.hostname or "", address.port or HTTPS_PORT, tls)
         except HANDSHAKE_ERRORS as error:
             yield no_handshake(context, url, f"{connection.title} at {url}", error)
             continue

@@ -51,11 +51,14 @@ class Explanation:
     """The blocking and delaying reasons with their stable names. Empty if an older agent answered."""
     findings: tuple[Finding, ...] = ()
     """The preconditions that have not passed."""
+    lease_expiries: tuple[tuple[str, str], ...] = ()
+    """(member, what was late), for each member whose lease has run out within the last day."""
 
 
 def build_explanation(group: str, node: str, decision: Decision, duplicate_names: Mapping[str, str] = NO_DUPLICATES) -> Explanation:
     """Explain the last decision for `group` on `node`. `duplicate_names` has a message for each node name that two agents use."""
     forecast = decision.forecast
+    members = decision.context.view.members
     return Explanation(
         group=group,
         node=node,
@@ -70,6 +73,7 @@ def build_explanation(group: str, node: str, decision: Decision, duplicate_names
             *(f"{name}: {sentence}" for name, sentence in duplicate_names.items()),
         ),
         blockers=tuple(dict.fromkeys(reason.blocker.value for reason in forecast.reasons)),
+        lease_expiries=tuple((name, member.lease_expiry) for name, member in members.items() if member.lease_expiry),
         reasons=reason_statuses(forecast.reasons),
         waiting="" if decision.sync_wait is None else decision.sync_wait.sentence,
     )

@@ -150,6 +150,7 @@ def explain_lines(explanation: Explanation) -> list[str]:
         "Warnings": list(explanation.warnings),
         "Other preconditions": [finding.note for finding in findings if finding.note],
         "Last errors": [f"{member}: {error}" for member, error in explanation.last_errors],
+        "Expired leases": [f"{member}: {cause}" for member, cause in explanation.lease_expiries],
         "Active rules": [f"{rule.name} ({rule.concern}): {rule.sentence}" for rule in explanation.rules],
     }
     for title, entries in sections.items():

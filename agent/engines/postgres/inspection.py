@@ -115,7 +115,7 @@ class Inspection:
             "archive_gap": archive_gap,
         }
         current = (_fault(name, sentence) for name, sentence in sentences.items() if sentence)
-        return tuple(chain(current, *self._results.values()))[:MAX_PUBLISHED]
+        return tuple(chain(self._view.findings, current, *self._results.values()))[:MAX_PUBLISHED]
 
     async def _examine(self, name: str) -> None:
         if self._view.state in RESPONDING and self._facts is not None:

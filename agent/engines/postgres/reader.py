@@ -124,7 +124,7 @@ class PostgresReader:
         except PermissionError as error:
             sentence = f"the agent's user has no permission to read {error.filename}. Run the agent as the owner of the data directory"
             view = ServiceView(ServiceState.UNKNOWN, sentence=sentence)
-        return replace(view, replication_name=stream_name(self._instance.node))
+        return replace(view, replication_name=stream_name(self._instance.node), findings=self._disk.findings)
 
     async def _read(self, timeout_s: float) -> ServiceView:
         processes = await self.server.processes(timeout_s)

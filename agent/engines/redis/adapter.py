@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import math
 import shutil
 import ssl
@@ -386,13 +387,14 @@ def redis_service(configuration: Configuration, group: str, node: str) -> RedisA
 def redis_instance(configuration: Configuration, group: str, node: str) -> RedisInstance:
     section = configuration.groups[group]
     settings = redis_of(section, node)
+    log_file, program = _log_and_program(settings.data_dir, settings.bin_dir, settings.control)
     return RedisInstance(
         node=node,
         data_dir=settings.data_dir,
         config_file=settings.config_file,
         local=Address(LOOPBACK, settings.port, login_of(settings.admin), settings.socket, redis_context(settings)),
-        log_file=log_of(settings.data_dir),
-        program=find_server_program(settings.bin_dir, settings.control),
+        log_file=log_file,
+        program=program,
         os_user=settings.os_user,
         replication=login_of(settings.replication),
         min_replicas=settings.min_replicas_to_write,
@@ -402,6 +404,12 @@ def redis_instance(configuration: Configuration, group: str, node: str) -> Redis
         rejoin_timeout_s=settings.rejoin_timeout,
         patience_s=section.quorum.patience,
     )
+
+
+@functools.lru_cache
+def _log_and_program(data_dir: Path, bin_dir: Path | None, name: str | None) -> tuple[Path, str]:
+    """Look for these once, when the adapter is built, so that a job can describe the instance without a file call."""
+    return log_of(data_dir), find_server_program(bin_dir, name)
 
 
 def address_of(configuration: Configuration, group: str, name: str, tls: ssl.SSLContext | None) -> Address:

@@ -119,7 +119,7 @@ class RedisReader:
             view = ServiceView(ServiceState.UNKNOWN, sentence=str(error), unhealthy_reason=str(error))
         except DiskStalled as error:
             view = ServiceView(ServiceState.UNKNOWN, sentence=str(error), is_waiting_for_disk=True)
-        return replace(view, is_append_only=self.files.is_append_only)
+        return replace(view, is_append_only=self.files.is_append_only, findings=self._disk.findings)
 
     async def _read(self, timeout_s: float) -> ServiceView:
         processes = await self.server.processes(timeout_s)

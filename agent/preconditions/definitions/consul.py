@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator
 
 from agent.coordination.consul.coordinator import ConsulCoordinator
 from agent.decision.severity import Severity
@@ -39,9 +39,9 @@ async def consul_tolerance(context: Context) -> AsyncIterator[Observation]:
     every_s=coordinator.CERTIFICATE_INTERVAL_S,
     confirm_s=0.0,
 )
-def consul_certificate(context: Context) -> Iterator[Observation]:
+def consul_certificate(context: Context) -> AsyncIterator[Observation]:
     """No certificate that Consul serves at an `https` URL [expires soon](security.md#certificates)."""
-    yield from coordinator.certificate_expiries(context)
+    return coordinator.certificate_expiries(context)
 
 
 @precondition(

@@ -114,9 +114,9 @@ def space_failures(metrics: ServerMetrics) -> Iterator[Observation]:
     every_s=coordinator.CERTIFICATE_INTERVAL_S,
     confirm_s=0.0,
 )
-def etcd_certificate(context: Context) -> Iterator[Observation]:
+def etcd_certificate(context: Context) -> AsyncIterator[Observation]:
     """No certificate that etcd serves at an `https` URL [expires soon](security.md#certificates)."""
-    yield from coordinator.certificate_expiries(context)
+    return coordinator.certificate_expiries(context)
 
 
 @precondition(

@@ -41,7 +41,7 @@ async def postgres_certificate(context: Context) -> AsyncIterator[Observation]:
     host = context.configuration.nodes[context.node].address
     port = postgres_of(context.group, context.node).external_port or instance.port
     try:
-        served = await in_thread(lambda: served_certificate(host, port, Tls(), POSTGRES_SSL_REQUEST, b"S"))
+        served = await served_certificate(host, port, Tls(), POSTGRES_SSL_REQUEST, b"S")
     except HANDSHAKE_ERRORS as error:
         yield no_handshake(context, "", "its Postgres", error)
         return

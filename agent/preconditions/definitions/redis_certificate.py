@@ -40,7 +40,7 @@ async def redis_certificate(context: Context) -> AsyncIterator[Observation]:
     assert section is not None
     tls = section.client_tls
     try:
-        served = await in_thread(served_certificate, LOOPBACK, instance.local.port, tls)
+        served = await served_certificate(LOOPBACK, instance.local.port, tls)
     except HANDSHAKE_ERRORS as error:
         yield no_handshake(context, "", "its Redis", error)
         return

@@ -6,5 +6,6 @@ group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, v
 steps:
   - {at: 1s, fault: partition, a: leader, b: all}
   - {at: 7s, after: takeover, fault: heal}
+  - {wait: 0s, host: h2, shell: "eventually bash -c \"quorate explain main | grep 'h1: .* the coordinator .* h2, h3 did not extend'\""}
 until: 9s
 expect: {outage_s_max: 8, acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 1, all_streaming: true}

@@ -575,7 +575,8 @@ async def test_primary_outlasts_a_stall_of_its_files_for_10_seconds_and_its_cras
     server.start()
     before = await server.reader.read(WAIT_LIMIT_S)
     with stalled_files(server):
-        assert await server.reader.read(WAIT_LIMIT_S) == before
+        view = await server.reader.read(WAIT_LIMIT_S)
+        assert (replace(view, findings=()), [finding.name for finding in view.findings]) == (before, ["stalled_files"])
         assert await unhealthy_after_each(server, (9.9, primary), (0.1, primary)) == [False, True]
 
         server.stop()

@@ -3,7 +3,7 @@ from __future__ import annotations
 import os
 import threading
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -287,7 +287,8 @@ async def test_only_a_primary_that_remains_one_outlasts_a_stall_of_its_files(mon
     monkeypatch.setattr(redis_reader, "is_sealed", lambda _: release.wait(WAIT_LIMIT_S))
     monkeypatch.setattr(local_server, "MIN_DISK_TIMEOUT_S", 0)
 
-    assert await server.reader.read(1.0) == before
+    view = await server.reader.read(1.0)
+    assert (replace(view, findings=()), [finding.name for finding in view.findings]) == (before, ["stalled_files"])
     for server.reply in (MASTER_INFO.replace(":bb", ":cc"), REPLICA_INFO):
         view = await server.reader.read(1.0)
         assert (view.state, view.position) == (ServiceState.UNKNOWN, None)

@@ -65,10 +65,10 @@ async def relay(stanza: Stanza, failed_file: str) -> None:
     limit_bytes = parse_size(options.get("archive-push-queue-max", ""))
     async with asyncio.TaskGroup() as tasks:
         senders = [tasks.create_task(_keep_sending(stanza, config, number, stored[number])) for number in numbers]
-        while await in_thread(_is_stuck, data_dir, failed_file, limit_bytes):
-            if all(failed_file in names for names in stored.values()):
+        async for _ in Polling(None, POLL_S):
+            is_stuck = await in_thread(_is_stuck, data_dir, failed_file, limit_bytes)
+            if not is_stuck or all(failed_file in names for names in stored.values()):
                 break
-            await asyncio.sleep(POLL_S)
         for sender in senders:
             sender.cancel()
     await in_thread(_restart_archiving, data_dir, failed_file)

@@ -26,6 +26,7 @@ from actions.postgres.settings import (
     reject_recovery_target,
 )
 from actions.postgres.sync_names import BUSY_CHECKPOINTER, CommitWaits
+from agent.toolkit.polling import Polling
 from agent.toolkit.threads import in_thread
 
 UNDO_BUDGET_S = 1.0
@@ -132,11 +133,12 @@ class Promote(PostgresAction[PromotionResult]):
             )
             # Replaying a backlog takes time, so progress extends the deadline. If killed, it would restart from its last checkpoint.
             replay = ReplayProgress(self.session, self.extend_deadline)
-            while (status := await read_recovery_status(self.session)).in_recovery:
+            async for _ in Polling(None, POLL_S):
+                status = await read_recovery_status(self.session)
                 await self._check_permission_or_kill(guard)
+                if not status.in_recovery:
+                    break
                 await replay.observe(status.replayed_lsn)
-                await asyncio.sleep(POLL_S)
-            await self._check_permission_or_kill(guard)
         finally:
             stop.set()
             await sealing

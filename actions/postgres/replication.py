@@ -44,7 +44,6 @@ from agent.toolkit.threads import in_thread
 
 RECEIVER_POLLS = 60
 """How many times `is_done` polls, POLL_S apart. A receiver that is writing or flushing is briefly not in its main loop's wait."""
-RETRY_DELAY_S = 0.1
 IDLE_POLLS = 30
 """About 0.2 s. If the upstream refuses to stream, it does so within milliseconds."""
 FIRST_WAL_TIMEOUT_S = 1.0
@@ -291,10 +290,10 @@ class Follow(PostgresAction[None]):
             raise ActionError(f"cannot follow {self.upstream.node}: the local Postgres is a primary")
         await reject_recovery_target(self.instance, self.session)
         async with guard.wait.scope():
-            facts = await self._check_upstream()
-            while facts is None:  # the upstream's identity and position must be checked before any WAL is received
-                await asyncio.sleep(RETRY_DELAY_S)
-                facts = await self._check_upstream()
+            async for _ in Polling(None):  # the upstream's identity and position must be checked before any WAL is received
+                if (facts := await self._check_upstream()) is not None:
+                    break
+        assert facts is not None
         if await self.is_done():
             return
         await guard.step("follow")

@@ -179,9 +179,10 @@ async def wait_for_replay_end(instance: PostgresInstance, session: PostgresSessi
     """
     progress = ReplayProgress(session, on_progress)
     end = ReplayEnd(instance, session)
-    while not await end.is_reached() and not (await _pid_and_wait_event(session, "walreceiver"))[0]:
+    async for _ in Polling(None, POLL_S):
+        if await end.is_reached() or (await _pid_and_wait_event(session, "walreceiver"))[0]:
+            return
         await progress.observe(await _read_replayed_lsn(session))
-        await asyncio.sleep(POLL_S)
 
 
 async def has_replayed_all(instance: PostgresInstance, session: PostgresSession, polls: int) -> bool:

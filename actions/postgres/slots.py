@@ -90,7 +90,7 @@ async def _clear_xmin(session: PostgresSession, connection: Connection, name: st
     sender = connection.pgconn
     sender.send_query(SQL("START_REPLICATION SLOT {} PHYSICAL ").format(Identifier(name)).as_bytes(connection) + lsn.encode())
 
-    async def has_responded() -> bool:
+    def has_responded() -> bool:
         sender.flush()
         sender.consume_input()
         return not sender.is_busy()

@@ -41,7 +41,6 @@ from agent.toolkit.waiting import cancel_and_wait
 
 T = TypeVar("T")
 
-POLL_S = 0.1
 WATCH_INTERVAL_S = 0.5
 STALL_TIMEOUT_S = 1800.0
 """How long a staged server may log nothing, and how long its last checkpoint may take."""
@@ -402,7 +401,9 @@ class Stage:
 
     async def _wait_for_target(self, source: Source | None, is_alive: Callable[[], bool]) -> ReplayResult | None:
         """Wait until the server has reached its target, and report progress. Return None if it has exited."""
-        while is_alive():
+        async for _ in Polling(None):
+            if not is_alive():
+                break
             if (replayed := await self._read_result()) is not None:
                 return replayed
             restored = _RESTORED.findall("\n".join(await in_thread(last_lines, self.instance.log_file)))
@@ -411,7 +412,6 @@ class Stage:
                 current = segment_number(restored[-1], source.segment_bytes)
                 fraction = (current - first) / max(1, source.last_segment + 1 - first)
                 self._supervision.progress(f"replaying WAL segment {restored[-1]}", max(0.0, min(1.0, fraction)))
-            await asyncio.sleep(POLL_S)
         return None
 
     async def _read_result(self) -> ReplayResult | None:
@@ -444,7 +444,7 @@ class Stage:
         session = self.session()
         try:
             await session.rows("SELECT pg_wal_replay_resume()")
-            await Polling(None, POLL_S).until(lambda: session.rows("SELECT 1 WHERE NOT pg_is_in_recovery()"))
+            await Polling(None).until(lambda: session.rows("SELECT 1 WHERE NOT pg_is_in_recovery()"))
         except psycopg.Error as error:
             raise ActionError(f"cannot promote the restored copy: {await in_thread(self._classify_failure)}") from error
         finally:

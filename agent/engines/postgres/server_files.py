@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import shutil
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -107,8 +108,7 @@ def free_space(directories: Iterable[Path]) -> dict[Path, int]:
     free_bytes = {}
     for directory in directories:
         with contextlib.suppress(OSError):
-            stats = os.statvfs(directory)
-            free_bytes[directory] = stats.f_bavail * stats.f_frsize
+            free_bytes[directory] = shutil.disk_usage(directory).free
     return free_bytes
 
 

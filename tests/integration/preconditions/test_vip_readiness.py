@@ -6,6 +6,7 @@ import asyncio
 import json
 import socket
 from collections.abc import Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -16,7 +17,6 @@ from agent.preconditions import testing
 from agent.preconditions.definition import DEFAULT_INTERVAL_S, Context, Precondition
 from agent.preconditions.definitions.vip import vip_capabilities, vip_link, vip_listener, vip_track_file
 from agent.toolkit.system import capabilities
-from agent.toolkit.threads import in_thread
 from tests.polling import eventually_async
 from tests.servers.redis_member import RedisMember
 from tests.unit.actions.netns import ip, veth_pair
@@ -119,7 +119,8 @@ async def states_with_capabilities(kept: tuple[int, ...], precondition: Precondi
         capabilities.keep_only(kept)  # this affects only this thread, and those that it starts
         return asyncio.run(states(precondition, context))
 
-    return await in_thread(run)
+    with ThreadPoolExecutor(1) as thread:
+        return await asyncio.wrap_future(thread.submit(run))
 
 
 async def test_agent_needs_both_capabilities() -> None:

@@ -1,13 +1,17 @@
 from __future__ import annotations
 
+import asyncio
 import logging
 import os
+import threading
 from functools import partial
 from pathlib import Path
 
 import pytest
 
-from agent.toolkit.reloading_files import ReloadingFile
+from agent.toolkit.reloading_files import ReloadingFile, watch_files
+from agent.toolkit.waiting import cancel_and_wait
+from tests.polling import WAIT_LIMIT_S, eventually_async
 
 
 def replace_file(file: Path, text: str) -> None:
@@ -57,3 +61,20 @@ def test_file_that_was_never_loaded_raises_on_every_call(tmp_path: Path) -> None
     for _ in range(2):
         with pytest.raises(FileNotFoundError):
             reloading.get()
+
+
+async def test_watched_file_is_read_off_the_loop_while_another_one_hangs(tmp_path):
+    path = tmp_path / "token"
+    path.write_text("old")
+    release = threading.Event()
+    hung = ReloadingFile((), lambda: release.wait(2 * WAIT_LIMIT_S))
+    token = ReloadingFile((path,), lambda: (path.read_text(), threading.current_thread() is threading.main_thread()))
+    assert token.get() == ("old", True)
+    watching = asyncio.create_task(watch_files())
+    await eventually_async(hung._refreshing.locked)
+
+    path.write_text("renewed")
+    await eventually_async(lambda: token.get()[0] == "renewed")
+    assert token.get() == ("renewed", False)
+    release.set()
+    await cancel_and_wait(watching)

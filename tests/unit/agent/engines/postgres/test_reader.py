@@ -3,6 +3,7 @@ from __future__ import annotations
 import asyncio
 import os
 import pwd
+import shutil
 import struct
 import subprocess
 import threading
@@ -242,7 +243,7 @@ async def test_standby_status_has_its_position_history_and_upstream(server: Fake
 
 
 async def test_full_disk_is_reported_for_a_stopped_and_a_running_server(server: FakeServer, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_bavail=1, f_frsize=4096))
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=4096))
     expected_reason = f"the file system of {server.data_dir} is full (4.0 KiB free)"
     assert (await server.reader.read(1)).unhealthy_reason == expected_reason
     server.start()
@@ -589,3 +590,13 @@ async def test_primary_outlasts_a_stall_of_its_files_for_10_seconds_and_its_cras
         (server.data_dir / "global").mkdir()
         (server.data_dir / "global" / "pg_control").write_bytes(struct.pack("=QIIi", 1, 1300, 0, 1))
         assert (await server.reader.read(WAIT_LIMIT_S)).state is ServiceState.UNKNOWN, "a switchover needs the final position"
+
+
+async def test_each_poll_resolves_a_link_to_the_data_directory(tmp_path):
+    link = tmp_path / "current"
+    reader = FakeServer(link).reader
+    for name in ("one", "two"):
+        link.unlink(missing_ok=True)
+        link.symlink_to(tmp_path / name)
+        await reader.read(WAIT_LIMIT_S)
+        assert reader.files.real_data_dir == tmp_path.resolve() / name

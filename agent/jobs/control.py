@@ -60,7 +60,10 @@ def log_job_end(audit: EventLog, report: Job) -> None:
 
 
 class JobControl:
-    """Implements web.source.JobSource. `on_change` makes this node's runner read the open jobs again."""
+    """Requests about jobs. They raise `RequestRefused` or `CoordinationError`, and return None for an unknown ID.
+
+    `on_change` makes this node's runner read the open jobs again.
+    """
 
     def __init__(self, host: Host, stores: JobStores, on_change: Callable[[], None], read_offered: OfferReader) -> None:
         self._host = host
@@ -162,6 +165,7 @@ class JobControl:
         return None if found is None else job_status(found[1])
 
     async def read_file(self, identity: str, offset: int, max_bytes: int) -> bytes | None:
+        """Return a part of the file that the job offers for download on this node."""
         return await self._read_offered(identity, offset, max_bytes)
 
     async def list_jobs(self, subject: str, kind: str, limit: int) -> JobList:

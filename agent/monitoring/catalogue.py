@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING
 
 from agent.configuration.check_kinds import build_check, load_kind_cached, options_of
 from agent.configuration.check_labels import labels_of
@@ -11,13 +10,10 @@ from agent.configuration.engine_section import instance_of
 from agent.configuration.model import CheckEntry, Configuration
 from agent.decision.severity import Severity
 from agent.monitoring.scheduler import ScheduledCheck
-from agent.monitoring.worker.handle import WorkerCheck
+from agent.monitoring.worker.pool import WorkerCheck, WorkerPool
 from checks.base import AnyCheck
 from checks.loading import is_plugin
 from checks.state_file import StateFile, StatefulOptions
-
-if TYPE_CHECKING:
-    from agent.monitoring.worker.pool import WorkerPool
 
 MIN_BATCHED_INTERVAL_S = 5.0
 """Checks with a shorter interval run exactly on time."""

@@ -20,7 +20,7 @@ from agent.decision.severity import SKIPPED, Severity
 from agent.monitoring.probing import Bug, Outcome, Prober
 from agent.monitoring.rise_fall import ComponentState, RiseFall, gate_status_of, step_component, step_parts, trigger_status_of
 from agent.monitoring.timetable import Timetable
-from agent.monitoring.worker.handle import PARALLEL, WorkerCheck
+from agent.monitoring.worker.pool import PARALLEL, WorkerCheck
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import Instant
 from agent.toolkit.restarting import start_loop

@@ -51,7 +51,7 @@ UNSTABLE_SITUATIONS = frozenset(
 
 
 class GroupOperations:
-    """Operations on the groups that this node belongs to. Both mappings may be filled after construction."""
+    """Operations on the groups that this node belongs to. Requests raise `CoordinationError`. Both mappings may be filled later."""
 
     def __init__(
         self,

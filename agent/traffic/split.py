@@ -41,7 +41,7 @@ STOP_TIMEOUT_S = 1.0
 
 
 class TrafficSplit:
-    """Implements web.source.SplitSource."""
+    """One traffic split. Requests may raise `RequestRefused` or `CoordinationError`."""
 
     def __init__(self, context: TrafficContext, name: str, configuration: Configuration) -> None:
         self._context = context

@@ -11,9 +11,9 @@ from aiohttp import web
 from pydantic import BaseModel, ConfigDict, Field
 
 from agent.policies.alert_message import MAX_BYTES, TOO_LONG, BadMessage, parse_message
+from agent.remediation.remediations import Remediations
 from agent.toolkit.errors import CoordinationError
 from agent.web.api import COORDINATOR_TIMEOUT_S, MAX_WHO, OperatorRequest, json_response, one_line, parse_body, requester_of
-from agent.web.source import RemediationSource
 
 MAX_CONCURRENT_WEBHOOKS = 2
 WEBHOOK_TIMEOUT_S = 8.0
@@ -30,7 +30,7 @@ class Approval(BaseModel):
     who: str = Field(default="", max_length=MAX_WHO)
 
 
-async def alerts(remediations: RemediationSource, semaphore: asyncio.Semaphore, request: web.Request) -> web.Response:
+async def alerts(remediations: Remediations, semaphore: asyncio.Semaphore, request: web.Request) -> web.Response:
     """Process an Alertmanager message, and respond with the remediations that it triggers.
 
     `semaphore` limits concurrent requests, so that a hundred messages of 1 MiB do not take 100 MiB of memory.
@@ -48,7 +48,7 @@ async def alerts(remediations: RemediationSource, semaphore: asyncio.Semaphore, 
     return json_response({"called_for": requested, "ignored": result.lost[:MAX_IGNORED]})
 
 
-async def pause(remediations: RemediationSource, request: web.Request, *, is_on: bool) -> web.Response:
+async def pause(remediations: Remediations, request: web.Request, *, is_on: bool) -> web.Response:
     """Pause all remediations, or end the pause."""
     body = parse_body(OperatorRequest, await request.read())
     async with asyncio.timeout(COORDINATOR_TIMEOUT_S):
@@ -56,13 +56,13 @@ async def pause(remediations: RemediationSource, request: web.Request, *, is_on:
     return json_response({"paused": is_on}, 202)
 
 
-async def runs(remediations: RemediationSource, _request: web.Request) -> web.Response:
+async def runs(remediations: Remediations, _request: web.Request) -> web.Response:
     """List the remediation runs, including those that wait for approval."""
     async with asyncio.timeout(COORDINATOR_TIMEOUT_S):
         return json_response(await remediations.runs())
 
 
-async def approve(remediations: RemediationSource, request: web.Request) -> web.Response:
+async def approve(remediations: Remediations, request: web.Request) -> web.Response:
     """Approve a remediation run. This must never be a GET, because link previews and mail scanners open links."""
     identity = request.match_info["identity"]
     async with asyncio.timeout(COORDINATOR_TIMEOUT_S):

@@ -15,6 +15,7 @@ from pydantic_core import from_json, to_json
 from agent.configuration.parsing.document import dotted_path
 from agent.configuration.parsing.validation import Section, validate
 from agent.decision.view import IntentKind
+from agent.operations.groups import GroupOperations
 from agent.reporting.events import Event, EventLog, Listener, TooManyListeners
 from agent.reporting.exposition import content_type_for, render
 from agent.reporting.metrics import Metrics
@@ -23,7 +24,7 @@ from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.text import without_controls
 from agent.toolkit.threads import in_thread
 from agent.web.single_flight import CachedResponse, SingleFlight
-from agent.web.source import GroupSource, StatusSource
+from agent.web.source import StatusSource
 from agent.web.streams import WRITE_TIMEOUT_S, Streams
 
 BodyT = TypeVar("BodyT", bound=BaseModel)
@@ -88,7 +89,7 @@ def cached_json(value: object, status: int = 200) -> CachedResponse:
 class ApiHandlers:
     """The request handlers of the API, and the open event streams."""
 
-    def __init__(self, source: StatusSource, groups: GroupSource, metrics: Metrics) -> None:
+    def __init__(self, source: StatusSource, groups: GroupOperations, metrics: Metrics) -> None:
         self._source = source
         self._groups = groups
         self._metrics = metrics

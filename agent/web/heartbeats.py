@@ -10,9 +10,9 @@ from urllib.parse import unquote_plus
 from aiohttp import web
 from pydantic_core import from_json
 
+from agent.monitoring.heartbeats import Heartbeats
 from agent.toolkit.threads import in_thread
 from agent.web.api import json_response
-from agent.web.source import HeartbeatSource
 
 MAX_BODY_BYTES = 1 << 20
 FAILURE_WORDS = frozenset({"down", "error", "fail", "failed", "failure", "false"})
@@ -21,7 +21,7 @@ _FORM_FIELD = re.compile(rf"(?:\A|&)({_FIELD})=([^&\r\n]*)")
 _MULTIPART_FIELD = re.compile(rf'form-data; name="?({_FIELD})"?\r\n(?:[^\r]+\r\n){{0,3}}\r\n([^\r\n]*)')
 
 
-async def receive(heartbeats: HeartbeatSource, request: web.Request) -> web.Response:
+async def receive(heartbeats: Heartbeats, request: web.Request) -> web.Response:
     """Record a heartbeat. Status 200 means that it is on disk."""
     check = request.match_info["check"]
     if not heartbeats.has_check(check):

@@ -11,10 +11,10 @@ from pydantic import BaseModel, ConfigDict, Field
 from agent.configuration.model import Text
 from agent.configuration.section import Name
 from agent.decision.operator.order import Order, OrderKind, OrderRequest
+from agent.operations.groups import GroupOperations
 from agent.reporting.orders import order_status, plan_status
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.web.api import COORDINATOR_TIMEOUT_S, MAX_WHO, MAX_WHY, OperatorRequest, json_body, json_response, one_line, requester_of
-from agent.web.source import GroupSource
 
 MAX_ASSUMED_DOWN = 64
 NodeOrSite = Annotated[Text, Field(pattern=r"^[^,]+$")]
@@ -48,7 +48,7 @@ class OrderBody(Arguments):
     why: str = Field(default="", max_length=MAX_WHY)
 
 
-async def plan(groups: GroupSource, request: web.Request) -> web.Response:
+async def plan(groups: GroupOperations, request: web.Request) -> web.Response:
     """Plan an order without changing anything. A refusal is part of the plan, so the status is 200."""
     body = await json_body(PlanBody, request)
     if (body.node is None) == (body.site is None) or (body.site is not None and body.kind is OrderKind.REINIT):
@@ -57,7 +57,7 @@ async def plan(groups: GroupSource, request: web.Request) -> web.Response:
     return json_response(plan_status(group, groups.plan(group, _order_request(body), body.site or "")))
 
 
-async def submit(groups: GroupSource, request: web.Request) -> web.Response:
+async def submit(groups: GroupOperations, request: web.Request) -> web.Response:
     """Store an order. The status is 202, because the member that it names carries it out later."""
     body = await json_body(OrderBody, request)
     group = _group(groups, request)
@@ -74,13 +74,13 @@ async def submit(groups: GroupSource, request: web.Request) -> web.Response:
     return json_response(order_status(group, order), 202)
 
 
-async def read(groups: GroupSource, request: web.Request) -> web.Response:
+async def read(groups: GroupOperations, request: web.Request) -> web.Response:
     group = _group(groups, request)
     async with asyncio.timeout(COORDINATOR_TIMEOUT_S):
         return _order_response(group, await groups.order(group, request.match_info["identity"]))
 
 
-async def withdraw(groups: GroupSource, request: web.Request) -> web.Response:
+async def withdraw(groups: GroupOperations, request: web.Request) -> web.Response:
     """Withdraw an order, and respond with its resulting state. Its outcome is `done` if it had already taken effect."""
     who = requester_of(request, (await json_body(OperatorRequest, request)).who)
     group = _group(groups, request)
@@ -88,7 +88,7 @@ async def withdraw(groups: GroupSource, request: web.Request) -> web.Response:
         return _order_response(group, await groups.withdraw_order(group, request.match_info["identity"], who))
 
 
-def _group(groups: GroupSource, request: web.Request) -> str:
+def _group(groups: GroupOperations, request: web.Request) -> str:
     name = request.match_info["group"]
     if not groups.has_group(name):
         raise web.HTTPNotFound(text="unknown group")

@@ -6,7 +6,6 @@ Only the shared key grants access; tokens and loopback do not.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Protocol
 
 from aiohttp import web
 
@@ -23,16 +22,9 @@ from agent.coordination.peers.signing import (
     Verdict,
 )
 from agent.decision.promise import PromiseReply, PromiseRequest
+from agent.group.failsafe_voter import FailsafeVoter
 from agent.routing.connection_lists import ConnectionUpdate, UpdateReply
 from agent.toolkit.codec import CodecError, dumps, loads
-
-
-class FailsafeResponder(Protocol):
-    """Answers the failsafe requests of one group."""
-
-    async def handle_request(self, request: PromiseRequest) -> PromiseReply:
-        """Acknowledge the request, or refuse it with a reason."""
-
 
 ConnectionReceiver = Callable[[str, ConnectionUpdate], UpdateReply | None]
 """Applies a node's update of a group's VIP connections. It returns the reply, or None if that node may not send any."""
@@ -45,7 +37,7 @@ class PeerHandlers:
     def __init__(
         self,
         verifier: PeerVerifier | None,
-        responders: Mapping[str, FailsafeResponder],
+        responders: Mapping[str, FailsafeVoter],
         receivers: Mapping[str, ConnectionReceiver] | None = None,
     ) -> None:
         self._verifier = verifier

@@ -1,59 +1,26 @@
-"""The protocols between the HTTP server and the agent. The server makes no decisions and keeps no state."""
+"""What the HTTP server uses of the agent. The server makes no decisions and keeps no state."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
 from dataclasses import dataclass
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from agent.coordination.health_report import UptimeQuery
-from agent.coordination.history import HistoryEntry
-from agent.coordination.intents import StoredIntent
-from agent.decision.operator.order import Order, OrderRequest
-from agent.decision.operator.order_plan import OrderPlan
-from agent.decision.view import IntentKind
 from agent.monitoring.availability.report import UptimeReport
 from agent.monitoring.check_report import CheckReport
+from agent.monitoring.heartbeats import Heartbeats
 from agent.monitoring.overview import Overview
-from agent.policies.alert_matching import MatchedAlerts
-from agent.policies.alert_message import AlertMessage
+from agent.monitoring.silences import Silences
+from agent.operations.groups import GroupOperations
+from agent.remediation.remediations import Remediations
 from agent.reporting.events import EventLog
 from agent.reporting.explanation import Explanation
-from agent.reporting.job_status import JobList, JobPlanStatus, JobRequest, JobStatus
-from agent.reporting.status import GateStatus, GroupStatus, HaStatus, RemediationStatus, SilenceStatus, StatusDocument
-from agent.reporting.traffic_status import TrafficStatus
+from agent.reporting.status import GateStatus, GroupStatus, HaStatus, StatusDocument
 from agent.reporting.usable_roles import UsableRoles
 
-
-class JobSource(Protocol):
-    """Requests about jobs. They raise `RequestRefused` or `CoordinationError`, and return None for an unknown ID."""
-
-    async def list_jobs(self, subject: str, kind: str, limit: int) -> JobList: ...
-
-    async def find(self, identity: str) -> JobStatus | None: ...
-
-    async def plan(self, subject: str, kind: str, parameters: Mapping[str, object]) -> JobPlanStatus: ...
-
-    async def start(self, request: JobRequest) -> JobStatus: ...
-
-    async def abort(self, identity: str, who: str, why: str, *, is_forced: bool) -> JobStatus | None: ...
-
-    async def confirm(self, identity: str, who: str) -> JobStatus | None: ...
-
-    async def read_file(self, identity: str, offset: int, max_bytes: int) -> bytes | None:
-        """Return a part of the file that the job offers for download on this node."""
-
-
-class SplitSource(Protocol):
-    """One traffic split."""
-
-    def status(self) -> TrafficStatus: ...
-
-    async def set_weights(self, requested: Mapping[str, int] | None, who: str, why: str, *, is_forced: bool) -> int:
-        """Store the weights that an operator has set, and return the serial number of the new traffic record.
-
-        If `requested` is None, the manual override ends. May raise `RequestRefused` or `CoordinationError`.
-        """
+if TYPE_CHECKING:
+    from agent.jobs.control import JobControl
+    from agent.traffic.split import TrafficSplit
 
 
 class StatusSource(Protocol):
@@ -92,70 +59,14 @@ class StatusSource(Protocol):
     def ha(self) -> HaStatus | None:
         """Return the status of the HA pair of Kubernetes clusters, or None if `ha` is not configured."""
 
-    def split(self, name: str) -> SplitSource | None:
+    def split(self, name: str) -> TrafficSplit | None:
         """Return the traffic split with this name, or None if this node has none."""
 
     def audit(self) -> EventLog:
         """Return the agent's event log."""
 
-    async def jobs(self) -> JobSource:
+    async def jobs(self) -> JobControl:
         """Return the interface to the jobs, loading their code on first use."""
-
-
-class GroupSource(Protocol):
-    """Operators' requests to groups; see operations/groups.py. The methods raise `CoordinationRefused` or `CoordinationError`."""
-
-    def has_group(self, group: str) -> bool: ...
-
-    async def history(self, group: str) -> tuple[HistoryEntry, ...]: ...
-
-    def restart(self, group: str, who: str, why: str) -> None: ...
-
-    def forward_sentinel_event(self, master: str, sentence: str) -> tuple[str, ...]: ...
-
-    async def submit(self, kind: IntentKind, group: str, node: str | None, who: str, why: str) -> str: ...
-
-    async def intent(self, group: str, identity: str) -> StoredIntent | None: ...
-
-    def plan(self, group: str, request: OrderRequest, site: str = "") -> OrderPlan: ...
-
-    async def submit_order(self, group: str, request: OrderRequest, token: str, who: str, why: str, *, accepts_loss: bool) -> Order: ...
-
-    async def order(self, group: str, identity: str) -> Order | None: ...
-
-    async def withdraw_order(self, group: str, identity: str, who: str) -> Order | None: ...
-
-
-class RemediationSource(Protocol):
-    """Alerts and their remediations; see agent/remediation/remediations.py. The methods raise like those of GroupSource."""
-
-    async def receive(self, message: AlertMessage) -> MatchedAlerts: ...
-
-    async def runs(self) -> tuple[RemediationStatus, ...]: ...
-
-    async def pause(self, operator: str, reason: str, *, is_paused: bool) -> None: ...
-
-    async def approve(self, identity: str, operator: str) -> None: ...
-
-
-class SilenceSource(Protocol):
-    """The silences of checks; see agent/monitoring/silences.py. The methods raise `RequestRefused` or `CoordinationError`."""
-
-    def active(self) -> tuple[SilenceStatus, ...]: ...
-
-    async def start(self, checks: Collection[str], duration_s: float, who: str, why: str) -> None: ...
-
-    async def end(self, checks: Collection[str], who: str) -> None: ...
-
-
-class HeartbeatSource(Protocol):
-    """This node's heartbeat checks; see agent/monitoring/heartbeats.py. The methods raise `QuorateError`."""
-
-    def has_check(self, check: str) -> bool: ...
-
-    def accepts(self, check: str, token: str) -> bool: ...
-
-    async def record(self, check: str, exit_code: int) -> None: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,9 +74,9 @@ class Sources:
     """The parts of the agent that the routes use."""
 
     status: StatusSource
-    groups: GroupSource
-    remediations: RemediationSource
-    silences: SilenceSource
-    heartbeats: HeartbeatSource
+    groups: GroupOperations
+    remediations: Remediations
+    silences: Silences
+    heartbeats: Heartbeats
     postgres_group: str | None = None
     """The node's Postgres group, if it has exactly one."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from typing import TYPE_CHECKING
 
 from aiohttp import web
 from pydantic import Field
@@ -10,7 +11,10 @@ from pydantic import Field
 from agent.configuration.section import Name
 from agent.reporting.traffic_status import WeightsAccepted
 from agent.web.api import COORDINATOR_TIMEOUT_S, OperatorRequest, json_body, json_response, one_line, requester_of
-from agent.web.source import SplitSource, StatusSource
+from agent.web.source import StatusSource
+
+if TYPE_CHECKING:
+    from agent.traffic.split import TrafficSplit
 
 
 class WeightsBody(OperatorRequest):
@@ -43,7 +47,7 @@ async def release(source: StatusSource, request: web.Request) -> web.Response:
     return json_response(WeightsAccepted(serial), 202)
 
 
-def _split(source: StatusSource, request: web.Request) -> SplitSource:
+def _split(source: StatusSource, request: web.Request) -> TrafficSplit:
     split = source.split(request.match_info["name"])
     if split is None:
         raise web.HTTPNotFound(text="unknown traffic split; if it was added recently, reload this agent's configuration")

@@ -14,7 +14,7 @@ import yaml
 
 from agent.demo.supervisor import Program, Supervisor
 from agent.demo.throwaway_postgres import free_port
-from agent.monitoring.worker.handle import PARALLEL
+from agent.monitoring.worker.pool import PARALLEL
 from agent.toolkit.clients.http_session import open_session
 from tests.install import debian
 from tests.install.parts import Part, find_program

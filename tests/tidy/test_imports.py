@@ -148,7 +148,9 @@ ALLOWED_IMPORTS: Mapping[str, str] = {
     "monitoring": "toolkit checks actions decision policies configuration coordination reporting",
     "reporting": "toolkit checks actions decision policies coordination",
     "engines": "watchdog toolkit checks actions decision configuration coordination routing reporting",
-    "web": "toolkit checks decision policies configuration coordination routing monitoring reporting",
+    "web": (
+        "toolkit checks decision policies configuration coordination routing monitoring reporting traffic group operations remediation jobs"
+    ),
     "demo": "watchdog toolkit actions reporting",
     "traffic": "toolkit actions decision policies configuration coordination monitoring reporting",
     "group": "toolkit watchdog actions decision configuration coordination routing engines",

@@ -10,20 +10,20 @@ import asyncio
 import contextlib
 import itertools
 import pickle
+from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import partial
 
 import structlog
 
 from agent.monitoring.probing import Outcome
-from agent.monitoring.worker.handle import PARALLEL, WorkerCheck
 from agent.monitoring.worker.process import START_TIMEOUT_S, STOP_TIMEOUT_S, WorkerProcess
 from agent.monitoring.worker.protocol import Reply, Run
 from agent.monitoring.worker.supervisor import BLOCKED_S, LOAD_TIMEOUT_S, Failure
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.threads import Worker
-from checks.base import Result, Status
+from checks.base import AnyCheck, Level, Result, Status
 
 log = structlog.get_logger()
 
@@ -37,6 +37,34 @@ MAX_RESTART_DELAY_S = 5.0
 MAX_RETRY_DELAY_S = 60.0
 STABLE_S = 120.0
 """Backoff starts over after this time without a failure."""
+PARALLEL = 32
+"""Concurrent runs in one process. In a worker, health checks do not count."""
+
+
+@dataclass(eq=False, slots=True)
+class WorkerCheck:
+    """The agent's handle of a check that runs in a worker."""
+
+    pool: WorkerPool
+    name: str
+    kind: str
+    level: Level
+    options: object
+    """Compared on reload to detect a change."""
+    factory: Callable[[], AnyCheck]
+    """Constructs the check in the worker; must be picklable."""
+    part: str = ""
+    is_plugin: bool = False
+    is_health: bool = False
+    """True if a group's failover depends on the check. It then never queues behind other checks."""
+    is_batched: bool = False
+    """True if it may run up to a second late, together with others. Waking two processes costs more CPU time than most checks do."""
+
+    async def run(self, timeout_s: float) -> Outcome:
+        return await self.pool.run(self, timeout_s)
+
+    async def close(self) -> None:
+        self.pool.release(self)
 
 
 @dataclass(slots=True)

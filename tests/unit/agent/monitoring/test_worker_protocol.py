@@ -10,8 +10,7 @@ from agent.monitoring.catalogue import catalogue_of
 from agent.monitoring.cloudspaces import cloudspace_of, cloudspace_status
 from agent.monitoring.facts import flatten
 from agent.monitoring.probing import Outcome, Prober
-from agent.monitoring.worker.handle import WorkerCheck
-from agent.monitoring.worker.pool import WorkerPool
+from agent.monitoring.worker.pool import WorkerCheck, WorkerPool
 from agent.monitoring.worker.protocol import MAX_REPLY_BYTES, MAX_SENTENCE, decode_reply, encode_reply, reply_of
 from checks.base import CheckOptions, Facts, Level, Result, Status
 from checks.cloudspace.facts import CloudspaceFacts, Pool

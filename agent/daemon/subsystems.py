@@ -34,6 +34,7 @@ from agent.jobs.service import Jobs
 from agent.monitoring.availability.history import AvailabilityHistory
 from agent.monitoring.catalogue import catalogue_of
 from agent.monitoring.check_report import count_run, note_change, notify_service
+from agent.monitoring.context import SubsystemContext
 from agent.monitoring.gates import GateKeeper
 from agent.monitoring.heartbeats import Heartbeats
 from agent.monitoring.result_exchange import ResultExchange
@@ -51,7 +52,6 @@ from agent.reporting.status import GroupStatus, StatusDocument
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.system.open_files import raise_open_files_limit
 from agent.toolkit.threads import in_thread
-from agent.traffic.context import TrafficContext
 from agent.traffic.service import Traffic
 from agent.web.access import Access
 from agent.web.peers import PeerHandlers
@@ -73,12 +73,12 @@ class Subsystems:
         self._results = ResultExchange(parts.node, parts.clock, parts.coordinator, self._scheduler, self._history)
         self._gates = GateKeeper(parts.node, parts.clock, self._results, parts.audit)
         self._operations = GroupOperations(parts.clock, parts.coordinator, parts.audit, parts.groups, parts.sentinel_groups)
-        shared_args = (parts.node, parts.clock, parts.coordinator, self._results, parts.audit)
+        context = SubsystemContext(parts.node, parts.clock, parts.coordinator, self._results, parts.audit, parts.directory)
         self._silences = Silences(parts.clock, parts.coordinator, parts.audit)
         self._heartbeats = Heartbeats(parts.clock)
-        self._remediations = Remediations(*shared_args, self._operations, self._silences)
-        self._notifications = Notifications(parts, self._results, self._document)
-        self._traffic = Traffic(TrafficContext(*shared_args, parts.directory))
+        self._remediations = Remediations(context, self._operations, self._silences)
+        self._notifications = Notifications(context, parts.metrics, self._document)
+        self._traffic = Traffic(context)
         self.jobs = self._build_jobs()
         parts.drill_note = self.jobs.drill_note
         agent = RunningAgent(

@@ -22,7 +22,7 @@ log = structlog.get_logger()
 
 
 class Heartbeats:
-    """The heartbeat checks of one node."""
+    """The heartbeat checks of one node. Requests raise `QuorateError`."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock

@@ -6,8 +6,8 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from agent.configuration.model import Configuration
-from agent.monitoring.result_exchange import ResultExchange
-from agent.node.parts import Parts
+from agent.monitoring.context import SubsystemContext
+from agent.reporting.metrics import Metrics
 from agent.reporting.status import StatusDocument
 from agent.toolkit.background_import import import_in_thread
 
@@ -18,8 +18,8 @@ if TYPE_CHECKING:
 class Notifications:
     """The notifications of one node."""
 
-    def __init__(self, parts: Parts, results: ResultExchange, status: Callable[[], StatusDocument]) -> None:
-        self._dependencies = (parts.node, parts.clock, parts.coordinator, results, parts.audit, parts.metrics, status, parts.directory)
+    def __init__(self, context: SubsystemContext, metrics: Metrics, status: Callable[[], StatusDocument]) -> None:
+        self._dependencies = (context, metrics, status)
         self._notifier: Notifier | None = None
 
     async def reconfigure(self, configuration: Configuration) -> None:

@@ -9,7 +9,6 @@ import asyncio
 from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import dataclass
 from functools import partial
-from pathlib import Path
 
 import structlog
 
@@ -17,19 +16,17 @@ from agent.configuration.address import host_and_port, is_local_only
 from agent.configuration.check_labels import labels_of
 from agent.configuration.model import Configuration
 from agent.configuration.sections.notifications import Channel
-from agent.coordination.coordinator import Coordinator, Snapshot
+from agent.coordination.coordinator import Snapshot
 from agent.coordination.watch import Then, watch
-from agent.monitoring.result_exchange import ResultExchange
+from agent.monitoring.context import SubsystemContext
 from agent.notifications.conditions import alert_conditions, channel_condition, unknown_backup_conditions
 from agent.notifications.dedup import KEY_PREFIX, RateLimit, VersionedLog, parse_logs
 from agent.notifications.dispatcher import ChannelDispatcher
 from agent.notifications.notices import VERSION, escape_for_chat, format_timestamp
 from agent.notifications.outbox import Outbox
 from agent.notifications.transports import WEBHOOK_TIMEOUT_S, WebhookTransport, build_transport
-from agent.reporting.events import EventLog
 from agent.reporting.metrics import Metrics
 from agent.reporting.status import Level, StatusDocument, Verdict
-from agent.toolkit.clock import Clock
 from agent.toolkit.instant import observer_elapsed_s
 from agent.toolkit.repeated_warning import RepeatedWarning
 from agent.toolkit.restarting import keep_running
@@ -54,25 +51,10 @@ class RunningChannel:
 class Notifier:
     """All notification channels of one node. `status` returns the document that `quorate status` shows."""
 
-    def __init__(
-        self,
-        node: str,
-        clock: Clock,
-        coordinator: Coordinator,
-        results: ResultExchange,
-        audit: EventLog,
-        metrics: Metrics,
-        status: Callable[[], StatusDocument],
-        state_dir: Path,
-    ) -> None:
-        self._node = node
-        self._clock = clock
-        self._coordinator = coordinator
-        self._results = results
-        self._audit = audit
+    def __init__(self, context: SubsystemContext, metrics: Metrics, status: Callable[[], StatusDocument]) -> None:
+        self._context = context
         self._metrics = metrics
         self._status = status
-        self._state_dir = state_dir
         self._channels: dict[str, RunningChannel] = {}
         self._check_nodes: Mapping[str, frozenset[str]] = {}
         self._check_labels: Mapping[str, Mapping[str, str]] = {}
@@ -89,7 +71,7 @@ class Notifier:
 
     async def reconfigure(self, configuration: Configuration) -> None:
         """Apply a new configuration. Channels that have not changed keep running."""
-        link = web_ui_url(configuration, self._node)
+        link = web_ui_url(configuration, self._context.node)
         self._is_single_node = len(configuration.nodes) == 1
         self._check_nodes = {name: frozenset(check.on or configuration.nodes) for name, check in configuration.checks.items()}
         self._check_labels = {name: labels_of(check.labels) for name, check in configuration.checks.items()}
@@ -107,12 +89,12 @@ class Notifier:
             self._tasks = (_start_supervised("looking", self._poll_loop), _start_supervised("listening", self._watch_logs))
 
     def _build_sender(self, name: str, channel: Channel, link: str) -> ChannelDispatcher | HeartbeatSender:
-        transport = build_transport(channel, self._node)
+        transport = build_transport(channel, self._context.node)
         if channel.every is not None and isinstance(transport, WebhookTransport):
-            return HeartbeatSender(name, transport, channel.every, self._clock, self._metrics, self._status)
+            return HeartbeatSender(name, transport, channel.every, self._metrics, self._status)
         limit = RateLimit(channel.at_most.messages, channel.at_most.within)
-        make_outbox = partial(Outbox, name, transport, limit, self._clock, self._metrics, self._state_dir)
-        dispatcher = ChannelDispatcher(name, self._node, channel, link, self._clock, self._coordinator, make_outbox)
+        make_outbox = partial(Outbox, name, transport, limit, self._context.clock, self._metrics, self._context.directory)
+        dispatcher = ChannelDispatcher(name, self._context.node, channel, link, self._context.clock, self._context.coordinator, make_outbox)
         dispatcher.set_sent_log(self._sent_logs.get(name, VersionedLog()))
         return dispatcher
 
@@ -150,25 +132,25 @@ class Notifier:
 
     async def _poll_loop(self) -> None:
         """Pass every event to the dispatchers, and evaluate the conditions once a second."""
-        polled_at = self._clock.now()
-        with self._audit.listen(self._last_event_number) as listener:
+        polled_at = self._context.clock.now()
+        with self._context.audit.listen(self._last_event_number) as listener:
             while True:
                 event = await listener.next(POLL_INTERVAL_S)
                 if event is not None:
                     self._last_event_number = event.number
                     for dispatcher in self._dispatchers():
                         dispatcher.on_event(event)
-                if observer_elapsed_s(polled_at, self._clock.now()) >= POLL_INTERVAL_S and (dispatchers := self._dispatchers()):
+                if observer_elapsed_s(polled_at, self._context.clock.now()) >= POLL_INTERVAL_S and (dispatchers := self._dispatchers()):
                     await self._poll(dispatchers)
-                    polled_at = self._clock.now()
+                    polled_at = self._context.clock.now()
 
     async def _poll(self, dispatchers: list[ChannelDispatcher]) -> None:
         status = self._status()
         known = alert_conditions(status, self._check_nodes, self._check_labels)
         conditions = (*known, *unknown_backup_conditions(status, self._groups_with_backups))
         problems = self.problems
-        reachable_nodes = self._results.reachable_nodes()
-        channel_conditions = {name: channel_condition(self._node, name, problems.get(name, "")) for name in self._channels}
+        reachable_nodes = self._context.results.reachable_nodes()
+        channel_conditions = {name: channel_condition(self._context.node, name, problems.get(name, "")) for name in self._channels}
         polls = (
             dispatcher.poll(
                 (*conditions, *(condition for name, condition in channel_conditions.items() if name != dispatcher.name)),
@@ -181,8 +163,8 @@ class Notifier:
 
     async def _watch_logs(self) -> None:
         """Watch the coordinator for the notifications that other nodes and earlier runs of this agent have sent."""
-        warning = RepeatedWarning("notifications.not_shared", "", self._clock)
-        await watch(self._coordinator, KEY_PREFIX, self._on_logs, warning, on_error=self._on_read_error)
+        warning = RepeatedWarning("notifications.not_shared", "", self._context.clock)
+        await watch(self._context.coordinator, KEY_PREFIX, self._on_logs, warning, on_error=self._on_read_error)
 
     async def _on_logs(self, snapshot: Snapshot) -> Then:
         self._is_disconnected = False
@@ -209,12 +191,11 @@ class HeartbeatSender:
     """One node's heartbeat. A failed request is not retried, because the next one follows soon."""
 
     def __init__(
-        self, name: str, transport: WebhookTransport, every_s: float, clock: Clock, metrics: Metrics, status: Callable[[], StatusDocument]
+        self, name: str, transport: WebhookTransport, every_s: float, metrics: Metrics, status: Callable[[], StatusDocument]
     ) -> None:
         self._name = name
         self._transport = transport
         self._every_s = every_s
-        self._clock = clock
         self._metrics = metrics
         self._status = status
         self.problem = ""

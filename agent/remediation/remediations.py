@@ -6,22 +6,20 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from agent.configuration.model import Configuration
-from agent.coordination.coordinator import Coordinator, Refused
+from agent.coordination.coordinator import Refused
 from agent.coordination.remediation_runs import KEY_PREFIX, PAUSE_KEY, STEP_GUARD_KEY, StoredPause, parse_runs, write_operation
 from agent.coordination.values import encode
 from agent.decision.event_kind import EventKind
 from agent.decision.transaction import Operation, Verb
-from agent.monitoring.result_exchange import ResultExchange
+from agent.monitoring.context import SubsystemContext
 from agent.monitoring.silences import Silences
 from agent.operations.groups import GroupOperations
 from agent.policies.alert_matching import MatchedAlerts
 from agent.policies.alert_message import AlertMessage
 from agent.remediation.intake import AlertIntake
-from agent.reporting.events import EventLog
 from agent.reporting.remediation_status import remediation_statuses
 from agent.reporting.status import RemediationsStatus, RemediationStatus
 from agent.toolkit.background_import import import_in_thread
-from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationRefused
 
 TIMEOUT_S = 5.0
@@ -33,21 +31,10 @@ if TYPE_CHECKING:
 class Remediations:
     """Remediations on one node."""
 
-    def __init__(
-        self,
-        node: str,
-        clock: Clock,
-        coordinator: Coordinator,
-        results: ResultExchange,
-        audit: EventLog,
-        groups: GroupOperations,
-        silences: Silences,
-    ) -> None:
-        self._clock = clock
-        self._coordinator = coordinator
-        self._audit = audit
-        self._remediator_args = (node, clock, coordinator, results, audit, groups, silences)
-        self.intake = AlertIntake(clock, coordinator, audit)
+    def __init__(self, context: SubsystemContext, groups: GroupOperations, silences: Silences) -> None:
+        self._context = context
+        self._remediator_args = (context, groups, silences)
+        self.intake = AlertIntake(context.clock, context.coordinator, context.audit)
         self._remediator: Remediator | None = None
 
     async def reconfigure(self, configuration: Configuration) -> None:
@@ -67,7 +54,7 @@ class Remediations:
 
     async def runs(self) -> tuple[RemediationStatus, ...]:
         """Return the newest run of each remediation on each node. Raises CoordinationError."""
-        return remediation_statuses(parse_runs(await self._coordinator.read(KEY_PREFIX, TIMEOUT_S)))
+        return remediation_statuses(parse_runs(await self._context.coordinator.read(KEY_PREFIX, TIMEOUT_S)))
 
     @property
     def status(self) -> RemediationsStatus | None:
@@ -77,24 +64,24 @@ class Remediations:
     async def pause(self, operator: str, reason: str, *, is_paused: bool) -> None:
         """Pause or resume remediations. While they are paused, no node starts a step. Raises CoordinationError."""
         if is_paused:
-            change = Operation(Verb.SET, PAUSE_KEY, value=encode(StoredPause(operator, reason, self._clock.wall_s())))
+            change = Operation(Verb.SET, PAUSE_KEY, value=encode(StoredPause(operator, reason, self._context.clock.wall_s())))
         else:
-            entry = (await self._coordinator.read(PAUSE_KEY, TIMEOUT_S)).entries.get(PAUSE_KEY)
+            entry = (await self._context.coordinator.read(PAUSE_KEY, TIMEOUT_S)).entries.get(PAUSE_KEY)
             if entry is None:
                 raise CoordinationRefused("remediations are not paused")
             change = Operation(Verb.DELETE_CAS, PAUSE_KEY, index=entry.index)
-        bump_step_key = Operation(Verb.SET, STEP_GUARD_KEY, value=b'"%s"' % self._clock.nonce().encode())
-        if isinstance(await self._coordinator.transact((change, bump_step_key), TIMEOUT_S), Refused):
+        bump_step_key = Operation(Verb.SET, STEP_GUARD_KEY, value=b'"%s"' % self._context.clock.nonce().encode())
+        if isinstance(await self._context.coordinator.transact((change, bump_step_key), TIMEOUT_S), Refused):
             raise CoordinationRefused("the pause was changed concurrently; check its state and try again")
         kind = EventKind.REMEDIATION_PAUSED if is_paused else EventKind.REMEDIATION_RESUMED
-        self._audit.note(kind, None, None, f"{operator}: {reason or 'no reason given'}")
+        self._context.audit.note(kind, None, None, f"{operator}: {reason or 'no reason given'}")
 
     async def approve(self, identity: str, operator: str) -> None:
         """Approve a run that is waiting for approval. Its conditions are evaluated again before a step starts.
 
         Raises CoordinationRefused if the run does not exist or is not waiting.
         """
-        runs = parse_runs(await self._coordinator.read(KEY_PREFIX, TIMEOUT_S))
+        runs = parse_runs(await self._context.coordinator.read(KEY_PREFIX, TIMEOUT_S))
         match = next(((run_key, stored) for run_key, stored in runs.items() if stored.run.identity == identity), None)
         if match is None:
             raise CoordinationRefused(f"run {identity} does not exist or has been replaced")
@@ -102,9 +89,9 @@ class Remediations:
         if stored.run.end is not None or not stored.run.is_asking:
             raise CoordinationRefused(f"the run is not waiting for approval ({stored.run.sentence or 'it continues automatically'})")
         approved = replace(stored.run, is_asking=False, approved_by=operator, sentence=f"approved by {operator}")
-        if isinstance(await self._coordinator.transact((write_operation(*run_key, approved, stored.index),), TIMEOUT_S), Refused):
+        if isinstance(await self._context.coordinator.transact((write_operation(*run_key, approved, stored.index),), TIMEOUT_S), Refused):
             raise CoordinationRefused("the run was changed concurrently; check its state and try again")
-        self._audit.note(
+        self._context.audit.note(
             EventKind.REMEDIATION_APPROVED, None, None, f"{operator} approved remediation {run_key[0]} for {run_key[1]}", run=identity
         )
 

@@ -19,7 +19,7 @@ from actions.base import ActionError
 from agent.configuration.model import Configuration, Group
 from agent.configuration.references.remediation_references import action_of, limits_of, node_aliases, remediation_specs, step_kind
 from agent.configuration.sections.remediations import AGENT, ALL, Alerts, Remediation, Step
-from agent.coordination.coordinator import Committed, Coordinator, Snapshot
+from agent.coordination.coordinator import Committed, Snapshot
 from agent.coordination.health_report import ReportedCheck
 from agent.coordination.remediation_runs import (
     KEY_PREFIX,
@@ -36,7 +36,7 @@ from agent.coordination.watch import Then, watch
 from agent.decision.event_kind import EventKind
 from agent.decision.transaction import Operation, Verb
 from agent.monitoring.alertmanagers import fetch_open_alerts
-from agent.monitoring.result_exchange import ResultExchange
+from agent.monitoring.context import SubsystemContext
 from agent.monitoring.silences import Silences
 from agent.operations.groups import GroupOperations
 from agent.policies.alert_matching import MatchedAlerts
@@ -55,10 +55,8 @@ from agent.policies.remediation import (
 from agent.policies.step_assignment import StepAssignment, assign_step
 from agent.remediation.intake import match_alerts_cooperatively
 from agent.remediation.steps import execute_step
-from agent.reporting.events import EventLog
 from agent.reporting.remediation_status import remediations_status
 from agent.reporting.status import RemediationsStatus
-from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, QuorateError
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.polling import Polling
@@ -86,21 +84,8 @@ RunKey = tuple[str, str]
 class Remediator:
     """This node's share of the remediation runs."""
 
-    def __init__(
-        self,
-        node: str,
-        clock: Clock,
-        coordinator: Coordinator,
-        results: ResultExchange,
-        audit: EventLog,
-        groups: GroupOperations,
-        silences: Silences,
-    ) -> None:
-        self._node = node
-        self._clock = clock
-        self._coordinator = coordinator
-        self._results = results
-        self._audit = audit
+    def __init__(self, context: SubsystemContext, groups: GroupOperations, silences: Silences) -> None:
+        self._context = context
         self._groups = groups
         self._silences = silences
         self._remediations: Mapping[str, Remediation] = {}
@@ -111,7 +96,7 @@ class Remediator:
         self._limits = Limits()
         self._alerts = Alerts()
         self._alertmanager_failures = ""
-        self._alertmanager_warning = RepeatedWarning("remediations.alertmanager_failed", "", clock)
+        self._alertmanager_warning = RepeatedWarning("remediations.alertmanager_failed", "", context.clock)
         self._node_aliases: Mapping[str, frozenset[str]] = {}
         self.first_seen: dict[str, Instant] = {}
         """When this node first saw each run, and each run's next step. Time limits use only the local clock, never another node's."""
@@ -141,7 +126,9 @@ class Remediator:
         await cancel_and_wait(*self._steps.values(), self._loop_task, timeout_s=TIMEOUT_S)
 
     async def _loop(self) -> None:
-        await watch(self._coordinator, KEY_PREFIX, self._on_snapshot, RepeatedWarning("remediations.not_seen", "", self._clock))
+        await watch(
+            self._context.coordinator, KEY_PREFIX, self._on_snapshot, RepeatedWarning("remediations.not_seen", "", self._context.clock)
+        )
 
     async def _on_snapshot(self, snapshot: Snapshot) -> Then:
         if not await self._advance_runs(snapshot):
@@ -162,7 +149,7 @@ class Remediator:
         open_runs = {run_key: stored for run_key, stored in runs.items() if stored.run.end is None and run_key[0] in self._specs}
         if not open_runs:
             return False
-        reachable = self._results.reachable_nodes()
+        reachable = self._context.results.reachable_nodes()
         matched = await self._match_open_alerts() if any(not stored.run.taken_by for stored in open_runs.values()) else None
         for run_key, stored in open_runs.items():
             if run_key[0] not in self._remediations:  # the configuration was reloaded meanwhile
@@ -174,7 +161,7 @@ class Remediator:
         return True
 
     def _record_first_seen(self, runs: Mapping[RunKey, IndexedRun]) -> None:
-        now = self._clock.now()
+        now = self._context.clock.now()
         keys = {key for stored in runs.values() for key in _timestamp_keys(stored.run)}
         self.first_seen = {key: self.first_seen.get(key, now) for key in keys}
         self._delayed_at = {key: instant for key, instant in self._delayed_at.items() if key in keys}
@@ -183,14 +170,14 @@ class Remediator:
     def _is_recent(self, identity: str) -> bool:
         """Return whether the run took its first step less than `valid_for` ago."""
         began_at = self.first_seen.get(_began_key(identity))
-        return began_at is not None and observer_elapsed_s(began_at, self._clock.now()) < self._limits.valid_s
+        return began_at is not None and observer_elapsed_s(began_at, self._context.clock.now()) < self._limits.valid_s
 
     async def _prune_past_runs(self, runs: Mapping[RunKey, IndexedRun]) -> None:
         """Delete the past remediation runs that are too old to count towards any budget.
 
         If they were kept, a restarted agent would mistake them for recent runs.
         """
-        now = self._clock.now()
+        now = self._context.clock.now()
         longest_s = max([self._limits.budget.within_s, *(spec.budget.within_s for spec in self._specs.values())])
         for run_key, stored in runs.items():
             remaining = tuple(
@@ -207,7 +194,7 @@ class Remediator:
             return spec.mode is not Mode.DRY_RUN and self._reviewed.get(run_key) != run.identity
         if run.end is not Verdict.HELPED or not spec.confirm or not self._is_recent(run.identity):
             return False
-        return not self._decision_input(run_key, runs[run_key], runs, self._results.reachable_nodes(), None).unconfirmed
+        return not self._decision_input(run_key, runs[run_key], runs, self._context.results.reachable_nodes(), None).unconfirmed
 
     async def _reopen_runs(self, runs: Mapping[RunKey, IndexedRun]) -> None:
         """Start another run for an alert that is still firing, because Alertmanager would resend it only after its repeat_interval.
@@ -219,7 +206,7 @@ class Remediator:
             for run_key, stored in runs.items()
             if run_key[0] in self._specs
             and self._may_reopen(run_key, runs)
-            and self._assignment(run_key, stored.run, self._results.reachable_nodes()).node == self._node
+            and self._assignment(run_key, stored.run, self._context.results.reachable_nodes()).node == self._context.node
         }
         if not due or (matched := await self._match_open_alerts()) is None:
             return
@@ -227,7 +214,7 @@ class Remediator:
             if (alert := matched[0].wanted.get((name, node))) is None:
                 self._reviewed[name, node] = stored.run.identity
                 continue
-            run = StoredRun(self._clock.nonce(), alert, self._clock.wall_s(), past=stored.run.past)
+            run = StoredRun(self._context.clock.nonce(), alert, self._context.clock.wall_s(), past=stored.run.past)
             if await self._write((name, node), run, stored.index):
                 sentence = f"alert {alert} is still firing after the last run, and triggered remediation {name} for {node}"
                 self._record_event(EventKind.REMEDIATION_CALLED, (name, node), sentence, run)
@@ -258,13 +245,15 @@ class Remediator:
             self._alertmanager_warning.clear()
         if alerts is None:
             return None
-        match_alerts = partial(match_alerts_cooperatively, self._clock, tuple(self._specs.values()), self._node_aliases)
+        match_alerts = partial(match_alerts_cooperatively, self._context.clock, tuple(self._specs.values()), self._node_aliases)
         return await match_alerts(alerts.firing), await match_alerts(alerts.suppressed)
 
     async def _recover_lost_step(self, run_key: RunKey, stored: IndexedRun, reachable: frozenset[str]) -> None:
         """Close a step whose agent has died or restarted. It counts as executed with an unknown outcome, and the next step may follow."""
         executor = stored.run.taken_by
-        is_lost = (executor == self._node and run_key not in self._steps) or (executor not in reachable and self._node == min(reachable))
+        is_lost = (executor == self._context.node and run_key not in self._steps) or (
+            executor not in reachable and self._context.node == min(reachable)
+        )
         if is_lost:
             await self._write(run_key, _after_step(stored.run, f"the outcome of the step that {executor} started is unknown"), stored.index)
 
@@ -285,7 +274,7 @@ class Remediator:
         assignment = self._assignment(run_key, run, reachable)
         case = self._decision_input(run_key, stored, runs, reachable, matched)
         self._note_times(run.identity, case)  # on every node, because any may become responsible
-        if assignment.node != self._node:
+        if assignment.node != self._context.node:
             return
         if assignment.is_skipped:
             await self._skip_step(run_key, stored, f"{node} is unreachable")
@@ -327,7 +316,7 @@ class Remediator:
     ) -> RemediationInput:
         name, node = run_key
         run = stored.run
-        results = self._results.reported_checks()
+        results = self._context.results.reported_checks()
         unhealthy = _nodes_with_status(results, Status.UNHEALTHY)
         complete = {check: {name: report.for_gates for name, report in by_node.items()} for check, by_node in results.items()}
         passing = _nodes_with_status(complete, Status.HEALTHY, Status.DEGRADED)
@@ -371,7 +360,7 @@ class Remediator:
             self._delayed_at.get(run.identity),
             self._alert_missing_since.get(run.identity),
         )
-        return RemediationInput(self._specs[name], self._limits, state, evidence, self._clock.now())
+        return RemediationInput(self._specs[name], self._limits, state, evidence, self._context.clock.now())
 
     # ------------------------------------------------------------ acting
 
@@ -395,8 +384,8 @@ class Remediator:
         step = self._remediations[run_key[0]].steps[stored.run.next_step]
         past = run.past
         if all(past_run.identity != run.identity for past_run in past):
-            past = (*past, StoredPastRun(run.identity, self._clock.wall_s()))
-        started = replace(run, taken_by=self._node, past=past, waiting_for="", replaces=None)
+            past = (*past, StoredPastRun(run.identity, self._context.clock.wall_s()))
+        started = replace(run, taken_by=self._context.node, past=past, waiting_for="", replaces=None)
         step_key_entry = snapshot.entries.get(STEP_GUARD_KEY)
         operations = (
             write_operation(*run_key, started, stored.index),
@@ -404,7 +393,7 @@ class Remediator:
                 Verb.CAS, STEP_GUARD_KEY, index=0 if step_key_entry is None else step_key_entry.index, value=b'"%s"' % run.identity.encode()
             ),
         )
-        outcome = await self._coordinator.transact(operations, TIMEOUT_S)
+        outcome = await self._context.coordinator.transact(operations, TIMEOUT_S)
         if isinstance(outcome, Committed):
             task = asyncio.create_task(
                 self._execute_step(run_key, IndexedRun(started, outcome.index), step, reason), name=f"remediation {run_key[0]}"
@@ -414,15 +403,15 @@ class Remediator:
 
     async def _execute_step(self, run_key: RunKey, stored: IndexedRun, step: Step, reason: str) -> None:
         run = stored.run
-        started_at = self._clock.now()
+        started_at = self._context.clock.now()
         try:
             message = await execute_step(step, run_key[1], self._groups.switch_over)
         except (ActionError, QuorateError) as error:
             message = f"the step failed: {error}"
         except Exception:
             log.exception("task.failed", task=f"remediation {run_key[0]}")
-            message = f"the step failed with an internal error. See the log on {self._node}"
-        took_s = round(observer_elapsed_s(started_at, self._clock.now()), 1)
+            message = f"the step failed with an internal error. See the log on {self._context.node}"
+        took_s = round(observer_elapsed_s(started_at, self._context.clock.now()), 1)
         self._record_event(
             EventKind.REMEDIATION_STEP, run_key, f"{message} (alert {run.alert})", run, step=run.next_step + 1, why=reason, took_s=took_s
         )
@@ -450,10 +439,10 @@ class Remediator:
 
     async def _write(self, run_key: RunKey, run: StoredRun, index: int) -> bool:
         """Write the run if its index is unchanged, and return whether it was. The next evaluation picks up a concurrent change."""
-        return isinstance(await self._coordinator.transact((write_operation(*run_key, run, index),), TIMEOUT_S), Committed)
+        return isinstance(await self._context.coordinator.transact((write_operation(*run_key, run, index),), TIMEOUT_S), Committed)
 
     def _record_event(self, kind: EventKind, run_key: RunKey, sentence: str, run: StoredRun, **fields: str | float) -> None:
-        self._audit.note(kind, None, None, sentence, run=run.identity, remediation=run_key[0], node=run_key[1], **fields)
+        self._context.audit.note(kind, None, None, sentence, run=run.identity, remediation=run_key[0], node=run_key[1], **fields)
 
 
 def _nodes_with_status(results: Mapping[str, Mapping[str, ReportedCheck]], *statuses: Status) -> dict[str, frozenset[str]]:

@@ -11,12 +11,12 @@ from agent.configuration.references.traffic_references import proxy_nodes
 from agent.coordination.coordinator import Snapshot
 from agent.coordination.job_marker import TRAFFIC_PREFIX
 from agent.coordination.watch import Then, watch
+from agent.monitoring.context import SubsystemContext
 from agent.reporting.traffic_status import TrafficStatus
 from agent.toolkit.background_import import import_in_thread
 from agent.toolkit.repeated_warning import RepeatedWarning
 from agent.toolkit.restarting import start_loop
 from agent.toolkit.waiting import cancel_and_wait
-from agent.traffic.context import TrafficContext
 
 if TYPE_CHECKING:
     from agent.traffic.split import TrafficSplit
@@ -28,7 +28,7 @@ READ_GAP_S = 0.05
 class Traffic:
     """The splits whose proxies share this node's coordinator. A node without a proxy also shows them, and can run their rollouts."""
 
-    def __init__(self, context: TrafficContext) -> None:
+    def __init__(self, context: SubsystemContext) -> None:
         self._context = context
         self.splits: dict[str, TrafficSplit] = {}
         self._watch_task: asyncio.Task[None] | None = None

@@ -18,6 +18,7 @@ from agent.configuration.references.traffic_references import cloudspace_check, 
 from agent.coordination.coordinator import Snapshot
 from agent.coordination.traffic import ProxyReport, SplitKeys, SplitStore, parse_split_keys
 from agent.decision.event_kind import EventKind
+from agent.monitoring.context import SubsystemContext
 from agent.monitoring.gates import fails_clients, side_health
 from agent.policies import traffic
 from agent.policies.balance import SideState
@@ -29,7 +30,6 @@ from agent.toolkit.files import StorageError, make_private_dir, replace_file
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.threads import JobTimeout, Worker
 from agent.toolkit.waiting import cancel_and_wait, wait_for_event
-from agent.traffic.context import TrafficContext
 from agent.traffic.proxy import LocalProxy
 
 log = structlog.get_logger()
@@ -43,7 +43,7 @@ STOP_TIMEOUT_S = 1.0
 class TrafficSplit:
     """One traffic split. Requests may raise `RequestRefused` or `CoordinationError`."""
 
-    def __init__(self, context: TrafficContext, name: str, configuration: Configuration) -> None:
+    def __init__(self, context: SubsystemContext, name: str, configuration: Configuration) -> None:
         self._context = context
         self.name = name
         self.store = SplitStore(context.coordinator, name)
@@ -62,7 +62,7 @@ class TrafficSplit:
         self._proxy = self._build_local_proxy()
 
     @classmethod
-    async def start(cls, context: TrafficContext, name: str, configuration: Configuration) -> Self:
+    async def start(cls, context: SubsystemContext, name: str, configuration: Configuration) -> Self:
         split = cls(context, name, configuration)
         split._state = await split._file.load()
         split._task = asyncio.create_task(split._run(), name=f"traffic {name}")

@@ -11,6 +11,7 @@ from agent.configuration.loader import parse
 from agent.configuration.model import Configuration
 from agent.coordination.local.coordinator import LocalCoordinator
 from agent.decision.event_kind import EventKind
+from agent.monitoring.context import SubsystemContext
 from agent.monitoring.result_exchange import ResultExchange
 from agent.monitoring.scheduler import Scheduler
 from agent.notifications.notifier import Notifier, web_ui_url
@@ -70,7 +71,7 @@ async def harness(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncItera
     scheduler = Scheduler(clock)
     results = ResultExchange("pg1", clock, store, scheduler, empty_history())
     status_source = FakeStatusSource(replace(document(), groups=(), checks=(check_status("web", status="unhealthy"),)))
-    notifier = Notifier("pg1", clock, store, results, audit, Metrics(), status_source.read_status, tmp_path)
+    notifier = Notifier(SubsystemContext("pg1", clock, store, results, audit, tmp_path), Metrics(), status_source.read_status)
     yield NotifierHarness(notifier, audit, status_source, clock)
     await notifier.stop()
     await store.close()

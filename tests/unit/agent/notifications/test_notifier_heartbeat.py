@@ -12,7 +12,6 @@ from agent.reporting.metrics import Metrics
 from agent.reporting.status import Level, Verdict
 from tests.polling import eventually_async
 from tests.servers.webhook_receiver import receiving
-from tests.unit.agent.node_harness import ShiftedClock
 from tests.unit.agent.reporting.samples import document
 
 
@@ -33,9 +32,7 @@ def test_heartbeat_names_the_node_and_its_worst_problem() -> None:
 async def test_heartbeat_keeps_being_sent_while_the_receiver_returns_errors() -> None:
     async with receiving() as receiver:
         receiver.status = 500
-        sender = HeartbeatSender(
-            "pulse", WebhookTransport(Webhook(url=SecretStr(receiver.url)), "pg1"), 0.05, ShiftedClock(), Metrics(), document
-        )
+        sender = HeartbeatSender("pulse", WebhookTransport(Webhook(url=SecretStr(receiver.url)), "pg1"), 0.05, Metrics(), document)
         task = asyncio.create_task(sender.run())
         await eventually_async(lambda: len(receiver.bodies) > 2)
         expected_problem = f"webhook at 127.0.0.1:{receiver.port}: HTTP 500: ok"

@@ -27,6 +27,7 @@ from agent.coordination.remediation_runs import (
 from agent.coordination.values import encode
 from agent.decision.event_kind import EventKind
 from agent.decision.transaction import Operation, Verb
+from agent.monitoring.context import SubsystemContext
 from agent.monitoring.result_exchange import ResultExchange
 from agent.monitoring.scheduler import Scheduler
 from agent.monitoring.silences import Silences
@@ -91,7 +92,9 @@ async def remediating_node(directory: Path, step: str, mode: str = "act", firing
     audit = EventLog(clock, structlog.get_logger())
     results = ResultExchange("n1", clock, store, scheduler, empty_history())
     silences = Silences(clock, store, audit)
-    remediator = Remediator("n1", clock, store, results, audit, GroupOperations(clock, store, audit, {}, {}), silences)
+    remediator = Remediator(
+        SubsystemContext("n1", clock, store, results, audit, directory), GroupOperations(clock, store, audit, {}, {}), silences
+    )
     agent = RemediatingNode(directory, clock, store, audit, remediator, silences)
     check = ScriptedCheck()
     check.result = Result(Status.UNHEALTHY, "nobody answers")
@@ -241,7 +244,7 @@ async def test_a_pause_stops_a_step_that_was_about_to_start(tmp_path: Path) -> N
         await agent.write("one", RUN)
         before = await agent.store.read(KEY_PREFIX, 5)
         groups = GroupOperations(agent.clock, agent.store, agent.audit, {}, {})
-        remediations = Remediations("n1", agent.clock, agent.store, agent.remediator._results, agent.audit, groups, agent.silences)
+        remediations = Remediations(agent.remediator._context, groups, agent.silences)
         await remediations.pause("anna", "", is_paused=True)
         await agent.remediator._start_step(("one", "n1"), parse_runs(before)["one", "n1"], before, "")
         assert await agent.run("one") == RUN

@@ -1,4 +1,4 @@
-"""The dependencies that the agent passes to traffic splits."""
+"""The dependencies that the agent passes to whatever acts on the results of checks."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from agent.toolkit.clock import Clock
 
 
 @dataclass(frozen=True, slots=True)
-class TrafficContext:
-    """The parts of the agent that splits use. `directory` is this node's state directory."""
+class SubsystemContext:
+    """The parts of the agent that traffic splits, remediations and notifications use. `directory` is this node's state directory."""
 
     node: str
     clock: Clock

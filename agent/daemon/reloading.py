@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -25,7 +26,7 @@ from agent.monitoring.worker.pool import WorkerPool
 from agent.monitoring.worker.validation import validate_in_child
 from agent.node.start_files import unusable_start_files
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.threads import JobTimeout, Ticket, Worker, in_thread
+from agent.toolkit.threads import in_thread
 from checks.loading import is_plugin
 
 log = structlog.get_logger()
@@ -69,12 +70,11 @@ class FileReader:
         self._pool = pool
         self._environment = environment
         self._node = node
-        self._worker = Worker("quorate-reload")
 
     async def read(self, running: Configuration) -> ReloadedConfiguration:
         """Read the file again. Raise ConfigurationError if it is invalid, or has changes that the running agent cannot apply."""
 
-        def load_and_validate(_: Ticket) -> ReloadedConfiguration:
+        def load_and_validate() -> ReloadedConfiguration:
             text = read_text(self.path)
             configuration = seen_from(parse(text, str(self.path), self._environment, skip_plugins=self._pool is not None), self._node)
             if self._pool is not None and _needs_plugin_validation(running, configuration, self._node):
@@ -93,8 +93,8 @@ class FileReader:
             return ReloadedConfiguration(configuration, groups, catalogue_of(configuration, self._node, pool=self._pool), text)
 
         try:
-            return await self._worker.run(load_and_validate, READ_TIMEOUT_S)
-        except JobTimeout:
+            return await asyncio.wait_for(in_thread(load_and_validate), READ_TIMEOUT_S)
+        except TimeoutError:
             raise ConfigurationError((f"timed out after {READ_TIMEOUT_S:g} s reading {self.path}",)) from None
 
     async def apply_settings(self, groups: Mapping[str, GroupLoop], running: Configuration, reloaded: Configuration) -> tuple[str, ...]:
@@ -112,6 +112,3 @@ class FileReader:
                 problems = await in_thread(locate_problems, self.path, self._environment, error.problems)
                 raise ConfigurationError(problems) from None
         return tuple(notes)
-
-    def close(self) -> None:
-        self._worker.stop()

@@ -238,7 +238,6 @@ class Subsystems:
     async def stop(self) -> None:
         """Stop all subsystems, the HTTP server first. This also works after a start that failed halfway."""
         parts = self._parts
-        self._reader.close()
         if self._serving is not None:
             await self._serving.close()
         await asyncio.gather(self._remediations.stop(), self._notifications.stop(), self.jobs.stop())

@@ -19,8 +19,8 @@ from agent.reporting.gate_status import gate_status, ha_status
 from agent.reporting.status import GateStatus, HaStatus
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import Instant
-from agent.toolkit.restarting import start_loop
-from agent.toolkit.waiting import cancel_and_wait, wait_for_event
+from agent.toolkit.restarting import repeat
+from agent.toolkit.waiting import cancel_and_wait
 from checks.base import Status
 
 EVALUATE_INTERVAL_S = 1.0
@@ -51,20 +51,16 @@ class GateKeeper:
         if not self._gates:
             await self.stop()
         elif self._evaluation_task is None:
-            self._evaluation_task = start_loop(self._evaluation_loop, "gates")
+            self._evaluation_task = repeat(self._evaluate, "gates", self._results.changed, EVALUATE_INTERVAL_S)
         self._results.changed.set()
 
     async def stop(self) -> None:
-        if self._evaluation_task is not None:
-            await cancel_and_wait(self._evaluation_task)
-            self._evaluation_task = None
+        await cancel_and_wait(self._evaluation_task)
+        self._evaluation_task = None
 
-    async def _evaluation_loop(self) -> None:
-        while True:
-            self._results.changed.clear()
-            self._decide()
-            self._results.publish_gate_changes()
-            await wait_for_event(self._results.changed, EVALUATE_INTERVAL_S)
+    async def _evaluate(self) -> None:
+        self._decide()
+        self._results.publish_gate_changes()
 
     def _decide(self) -> tuple[dict[str, dict[str, ReportedCheck]], Instant]:
         """Evaluate every gate, and record an event for each one whose state changed."""

@@ -25,7 +25,7 @@ from agent.decision.view import EndpointView, IntentKind, RedisAccess, VipView
 from agent.engines.sentinel.names import MemberNames
 from agent.engines.sentinel.routing import FollowerSettings, SentinelFollower
 from agent.engines.sentinel.rules import Choice, SentinelView, Verdict, evaluate
-from agent.engines.sentinel.servers import RedisServers
+from agent.engines.sentinel.servers import SURVEY_INTERVAL_S, RedisServers
 from agent.engines.sentinel.status import SentinelSnapshot, access_of, explanation_of, serves_of, status_of, writes_of
 from agent.engines.sentinel.switchover import Switchover
 from agent.engines.sentinel.watch import SentinelWatch
@@ -40,7 +40,7 @@ from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationRefused
 from agent.toolkit.hosts import with_port
 from agent.toolkit.instant import Instant, holder_elapsed_s
-from agent.toolkit.restarting import start_loop
+from agent.toolkit.restarting import repeat
 from agent.toolkit.waiting import cancel_and_wait, wait_for_event
 
 FAILOVER_SITUATIONS = frozenset({SentinelSituation.SWITCHING, SentinelSituation.DISAGREED})
@@ -108,7 +108,7 @@ class SentinelLoop:
         await load_redis()  # before the rest of the agent, whose imports would slow this one down while a VIP expires
         loops = [*((watch.run, watch.view.name) for watch in self._watches), (self.follower.run, "follower")]
         self._tasks = [asyncio.create_task(run(), name=f"{self._group} {name}") for run, name in loops]
-        self._tasks.append(start_loop(self.servers.run, f"{self._group} survey"))
+        self._tasks.append(repeat(self.servers.survey, f"{self._group} survey", interval_s=SURVEY_INTERVAL_S))
 
     async def stop(self) -> None:
         """Stop the loop. Assigned VIPs stay for the rest of their lifetime, so that an agent restart does not move them."""

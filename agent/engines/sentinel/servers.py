@@ -60,11 +60,9 @@ class RedisServers:
         async with self.session(address) as session:
             return await session.info()
 
-    async def run(self) -> None:
-        """Survey the members until cancelled."""
-        while True:
-            await asyncio.gather(*map(self._survey, self._members))
-            await asyncio.sleep(SURVEY_INTERVAL_S)
+    async def survey(self) -> None:
+        """Survey all members once."""
+        await asyncio.gather(*map(self._survey, self._members))
 
     async def _survey(self, address: str) -> None:
         await self.check_switchover(address)

@@ -283,23 +283,23 @@ async def test_a_reload_validates_plugins_outside_the_agent(tmp_path: Path) -> N
         pid = await node.pid_of("good")
         path = tmp_path / "quorate.yaml"
         tree = json.loads(path.read_text(encoding="ascii"))
-        with contextlib.closing(FileReader(path, {}, "n1", node.pool)) as reader:
+        reader = FileReader(path, {}, "n1", node.pool)
 
-            async def reload(checks: Checks) -> None:
-                path.write_text(json.dumps({**tree, "checks": checks}), encoding="ascii")
-                await node.scheduler.reload((await reader.read(node.configuration)).catalogue)
+        async def reload(checks: Checks) -> None:
+            path.write_text(json.dumps({**tree, "checks": checks}), encoding="ascii")
+            await node.scheduler.reload((await reader.read(node.configuration)).catalogue)
 
-            with pytest.raises(ConfigurationError, match=r"quorate.yaml:1: checks.new.wait_s"):
-                await reload({"new": {"type": "faulty", "wait_s": "soon"}})
-            with pytest.raises(ConfigurationError, match="SIGABRT"):
-                await reload({"new": {"type": "faulty_import"}})
-            before = node.scheduler.states()["good"].scheduled.check
-            await reload({"good": HEALTHY_CHECK, "new": {"type": "faulty2"}})
-            assert await node.pid_of("new") == pid
-            assert node.scheduler.states()["good"].scheduled.check is before
-            assert before.part == "storage"
-            await reload({})
-            await eventually_async(lambda: not is_alive(pid))
+        with pytest.raises(ConfigurationError, match=r"quorate.yaml:1: checks.new.wait_s"):
+            await reload({"new": {"type": "faulty", "wait_s": "soon"}})
+        with pytest.raises(ConfigurationError, match="SIGABRT"):
+            await reload({"new": {"type": "faulty_import"}})
+        before = node.scheduler.states()["good"].scheduled.check
+        await reload({"good": HEALTHY_CHECK, "new": {"type": "faulty2"}})
+        assert await node.pid_of("new") == pid
+        assert node.scheduler.states()["good"].scheduled.check is before
+        assert before.part == "storage"
+        await reload({})
+        await eventually_async(lambda: not is_alive(pid))
 
 
 @pytest.mark.extended

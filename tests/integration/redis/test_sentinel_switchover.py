@@ -34,7 +34,7 @@ MANUAL = Path(__file__).parents[3] / "docs" / "redis.md"
 async def env(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Environment]:
     monkeypatch.setattr(watch, "TIMEOUT_S", WAIT_LIMIT_S)
     monkeypatch.setattr(servers, "TIMEOUT_S", WAIT_LIMIT_S)
-    monkeypatch.setattr(servers, "SURVEY_INTERVAL_S", 0.5)
+    monkeypatch.setattr("agent.engines.sentinel.loop.SURVEY_INTERVAL_S", 0.5)
     (rules,) = re.findall(r"^user (quorate .*)$", MANUAL.read_text(), re.MULTILINE)
     config = CONFIG.replace("hold: 5s", "hold: 5s, redis: {{user: quorate, password: PASSWORD}}")
     async with running_environment(require_part("Redis"), tmp_path, config=config) as env:

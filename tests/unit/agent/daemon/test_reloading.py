@@ -31,7 +31,6 @@ async def test_changed_checks_and_priorities_are_read_from_the_file(file: Path) 
     reader = FileReader(file, {}, "pg1")
     file.write_text(CHECK + BASE.replace("priority: 90", "priority: 80"), encoding="utf-8")
     reloaded = await reader.read(running)
-    reader.close()
     assert [check.name for check in reloaded.catalogue] == ["gate"]
     assert reloaded.groups["pg-main"].members["pg2"].priority == 80
 
@@ -43,7 +42,6 @@ async def test_reload_refuses_an_invalid_file_and_a_change_that_needs_a_restart(
         file.write_text(text, encoding="utf-8")
         with pytest.raises(ConfigurationError, match=message):
             await reader.read(running)
-    reader.close()
 
 
 @pytest.mark.parametrize(
@@ -64,4 +62,3 @@ async def test_reading_from_a_hung_disk_times_out(file: Path, monkeypatch: pytes
     with pytest.raises(ConfigurationError, match=f"timed out after 0.05 s reading {os.fspath(file)}"):
         await reader.read(running)
     release.set()
-    reader.close()

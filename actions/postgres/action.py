@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import psycopg
-
-from actions.base import ActionError, Guard
+from actions.base import Guard
 from actions.instance_action import InstanceAction, ResultT
 from actions.postgres.instance import PostgresInstance
 from actions.postgres.process import processes_of
-from actions.postgres.session import PostgresSession, error_summary
+from actions.postgres.session import PostgresSession, as_action_error
 
 
 class PostgresAction(InstanceAction[ResultT]):
@@ -24,7 +22,5 @@ class PostgresAction(InstanceAction[ResultT]):
         return processes_of(self.instance.data_dir)
 
     async def apply(self, guard: Guard) -> ResultT:
-        try:
+        with as_action_error(f"{self.name} failed with a Postgres error"):
             return await super().apply(guard)
-        except psycopg.Error as error:
-            raise ActionError(f"{self.name} failed with a Postgres error: {error_summary(error)}") from None

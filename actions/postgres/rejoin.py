@@ -47,7 +47,7 @@ from actions.postgres.replication import (
     has_wal_from,
     query_upstream,
 )
-from actions.postgres.session import PostgresSession, error_summary, fetch, upstream_connection, with_deadline
+from actions.postgres.session import PostgresSession, as_action_error, error_summary, fetch, upstream_connection, with_deadline
 from actions.postgres.settings import wait_for_replay_end
 from agent.toolkit.files import sync_directory
 from agent.toolkit.polling import Polling
@@ -181,7 +181,7 @@ class Rewind(_Rejoin):
 
     async def _wait_for_checkpoint(self, facts: UpstreamFacts) -> None:
         """Wait until the upstream's last checkpoint is on its new timeline. Before 16, pg_rewind relies on it and would do nothing."""
-        try:
+        with as_action_error(f"cannot read the timeline of the last checkpoint on {self.upstream.node}"):
             async with upstream_connection(self.instance, self.upstream, self._login, self.instance.follow_timeout_s) as source:
                 if source.info.server_version >= 160000:
                     return
@@ -191,8 +191,6 @@ class Rewind(_Rejoin):
                 async for _ in Polling(None, CHECKPOINT_POLL_S):
                     if int((await with_deadline(source, fetch(source, query), self.timeout_s))[0][0]) >= facts.timeline:
                         return
-        except psycopg.Error as error:
-            raise ActionError(f"cannot read the timeline of the last checkpoint on {self.upstream.node}: {error_summary(error)}") from None
 
     async def _rewind(self) -> None:
         instance = self.instance

@@ -25,7 +25,7 @@ from actions.postgres.action import PostgresAction
 from actions.postgres.archive import ArchiveHangs
 from actions.postgres.instance import SLOT_PREFIX, PostgresInstance, Upstream, parse_lsn, slot_name
 from actions.postgres.lifecycle import GroupHistory, Start, Stop
-from actions.postgres.session import PostgresSession, error_summary, fetch, upstream_connection, with_deadline
+from actions.postgres.session import PostgresSession, as_action_error, fetch, upstream_connection, with_deadline
 from actions.postgres.settings import (
     GRACE_POLLS,
     change_settings,
@@ -169,11 +169,9 @@ class UpstreamFacts:
 
 async def query_upstream(instance: PostgresInstance, upstream: Upstream) -> UpstreamFacts:
     """Read the upstream's identity, position and history, and create this node's slot there if possible. Raises ActionError."""
-    try:
+    with as_action_error(f"cannot read the replication position of {upstream.node}"):
         async with upstream_connection(instance, upstream, instance.replication, replication=True) as connection:
             return await with_deadline(connection, _query_facts(connection, slot_name(instance.node)), instance.query_timeout_s)
-    except psycopg.Error as error:
-        raise ActionError(f"cannot read the replication position of {upstream.node}: {error_summary(error)}") from None
 
 
 async def _query_facts(connection: psycopg.AsyncConnection[TupleRow], slot: str) -> UpstreamFacts:

@@ -7,9 +7,9 @@ Passwords are passed to libpq as arguments and never appear in messages.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Coroutine, Sequence
-from contextlib import asynccontextmanager
-from typing import LiteralString, TypeVar
+from collections.abc import AsyncIterator, Coroutine, Iterator, Sequence
+from contextlib import asynccontextmanager, contextmanager
+from typing import LiteralString, Self, TypeVar
 
 import psycopg
 from psycopg.rows import TupleRow
@@ -28,12 +28,18 @@ _LOCAL_COMMIT = "-c synchronous_commit=local"
 
 
 class PostgresSession:
-    """The persistent admin session. One task uses it at a time; the others wait."""
+    """The persistent admin session. One task uses it at a time; the others wait. `async with` closes it at the end of the block."""
 
     def __init__(self, instance: PostgresInstance) -> None:
         self._instance = instance
         self._connection: Connection | None = None
         self._connect_lock = asyncio.Lock()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.disconnect()
 
     async def connection(self, timeout_s: float) -> Connection:
         """Return the open connection (autocommit), or open a new one. Raises ActionTimeout or ActionError.
@@ -96,6 +102,12 @@ class PostgresSession:
             await connection.close()
 
 
+async def query_once(instance: PostgresInstance, query: LiteralString, parameters: Sequence[object] = ()) -> list[TupleRow]:
+    """Run one query in an admin session of its own. Raises like `PostgresSession.rows`."""
+    async with PostgresSession(instance) as session:
+        return await session.rows(query, parameters)
+
+
 async def _connect(conninfo: str, login: Login, **parameters: str) -> Connection:
     """Open a connection. psycopg's own cancellation is safe here, because no query has been sent yet.
 
@@ -142,6 +154,15 @@ async def with_deadline(connection: Connection, operation: Coroutine[object, obj
         return await run_bounded(connection, operation, timeout_s)
     except TimeoutError:
         raise ActionTimeout(f"Postgres did not respond within {timeout_s:g} s") from None
+
+
+@contextmanager
+def as_action_error(message: str) -> Iterator[None]:
+    """Convert an error from Postgres to an ActionError that begins with `message`."""
+    try:
+        yield
+    except psycopg.Error as error:
+        raise ActionError(f"{message}: {error_summary(error)}") from None
 
 
 def error_summary(error: BaseException) -> str:

@@ -16,7 +16,6 @@ import signal
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
-import psycopg
 from psycopg.sql import SQL, Identifier, Literal
 
 from actions.base import ActionError
@@ -27,7 +26,7 @@ from actions.postgres.files import OWN_SETTINGS, read_explicit_settings, remove_
 from actions.postgres.instance import PostgresInstance, parse_lsn
 from actions.postgres.offline import read_setting
 from actions.postgres.process import current_postmaster, signal_server_process, sleep_count
-from actions.postgres.session import PostgresSession, error_summary
+from actions.postgres.session import PostgresSession, as_action_error
 from agent.toolkit.polling import Polling
 from agent.toolkit.threads import in_thread
 
@@ -315,13 +314,11 @@ class RecoveryStatus:
 
 async def read_recovery_status(session: PostgresSession) -> RecoveryStatus:
     """Return whether the server is in recovery, with its received and replayed positions. Raises ActionError."""
-    try:
+    with as_action_error("cannot read the recovery status of Postgres"):
         rows = await session.rows(
             "SELECT r.recovering, CASE WHEN r.recovering THEN pg_last_wal_receive_lsn() END,"
             " CASE WHEN r.recovering THEN pg_last_wal_replay_lsn() END"
             " FROM (SELECT pg_is_in_recovery() AS recovering OFFSET 0) AS r"
         )
-    except psycopg.Error as error:
-        raise ActionError(f"cannot read the recovery status of Postgres: {error_summary(error)}") from None
     recovering, received, replayed = rows[0]
     return RecoveryStatus(bool(recovering), *(0 if lsn is None else parse_lsn(str(lsn)) for lsn in (received, replayed)))

@@ -233,14 +233,12 @@ class Stage:
     async def rows(
         self, statement: LiteralString, parameters: Sequence[object] = (), *, database: str | None = None, timeout_s: float = 60.0
     ) -> list[TupleRow]:
-        session = self.session(database, timeout_s)
         try:
-            return await session.rows(statement, parameters, once=True)
+            async with self.session(database, timeout_s) as session:
+                return await session.rows(statement, parameters, once=True)
         except (ActionError, psycopg.Error) as error:
             name = database or self.instance.database
             raise ActionError(f"a query failed in database {name} of the restored copy: {error_summary(error)}") from None
-        finally:
-            await session.disconnect()
 
     @property
     def socket_dir(self) -> Path:
@@ -421,15 +419,13 @@ class Stage:
         """
         if not await in_thread(self._accepts_connections):
             return None
-        session = self.session()
         try:
-            in_recovery, is_paused, last_commit_wall_s, lsn = (await session.rows(STATE_QUERY))[0]
+            async with self.session() as session:
+                in_recovery, is_paused, last_commit_wall_s, lsn = (await session.rows(STATE_QUERY))[0]
         except (ActionError, psycopg.Error) as error:
             if "does not exist" in str(error) and await in_thread(self._has_stopped_replaying):
                 raise ActionError(f"cannot use the restored copy: {error}") from error
             return None
-        finally:
-            await session.disconnect()
         return ReplayResult(not in_recovery, last_commit_wall_s, int(lsn or 0)) if is_paused or not in_recovery else None
 
     def _accepts_connections(self) -> bool:
@@ -441,14 +437,12 @@ class Stage:
         return any("pausing at the end of recovery" in line or "archive recovery complete" in line for line in lines)
 
     async def _promote(self) -> None:
-        session = self.session()
         try:
-            await session.rows("SELECT pg_wal_replay_resume()")
-            await Polling(None).until(lambda: session.rows("SELECT 1 WHERE NOT pg_is_in_recovery()"))
+            async with self.session() as session:
+                await session.rows("SELECT pg_wal_replay_resume()")
+                await Polling(None).until(lambda: session.rows("SELECT 1 WHERE NOT pg_is_in_recovery()"))
         except psycopg.Error as error:
             raise ActionError(f"cannot promote the restored copy: {await in_thread(self._classify_failure)}") from error
-        finally:
-            await session.disconnect()
 
     def _classify_failure(self) -> ActionError:
         cause = start_error(self.instance)

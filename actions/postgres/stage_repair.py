@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
-import psycopg
 from psycopg import sql
 
 from actions.base import ActionError
@@ -17,7 +16,7 @@ from actions.instance import Login
 from actions.postgres.passwords import matches_stored_hash, scram_verifier
 from actions.postgres.restore_choice import Source
 from actions.postgres.restore_target import Target
-from actions.postgres.session import error_summary
+from actions.postgres.session import as_action_error
 from actions.postgres.stage import ReplayResult, Stage
 from agent.toolkit.threads import in_thread
 
@@ -86,11 +85,7 @@ async def set_logins(stage: Stage, logins: Iterable[Login]) -> list[str]:
 
 async def _alter_role(stage: Stage, user: str, verifier: str | None) -> None:
     statement = sql.SQL("ALTER ROLE {} LOGIN PASSWORD {} VALID UNTIL 'infinity'").format(sql.Identifier(user), sql.Literal(verifier))
-    session = stage.session()
-    try:
-        await session.rows("SET default_transaction_read_only = off")
-        await session.rows(statement, once=True)
-    except psycopg.Error as error:
-        raise ActionError(f'cannot set the password of the role "{user}" in the restored copy: {error_summary(error)}') from None
-    finally:
-        await session.disconnect()
+    with as_action_error(f'cannot set the password of the role "{user}" in the restored copy'):
+        async with stage.session() as session:
+            await session.rows("SET default_transaction_read_only = off")
+            await session.rows(statement, once=True)

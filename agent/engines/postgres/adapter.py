@@ -27,7 +27,7 @@ from actions.postgres.promotion import Promote
 from actions.postgres.rejoin import Copy, Rewind
 from actions.postgres.replication import Follow, StopReceiving
 from actions.postgres.restart_in_place import StartInSameRole
-from actions.postgres.session import PostgresSession, error_summary
+from actions.postgres.session import PostgresSession, as_action_error, query_once
 from actions.postgres.sync_names import CommitWaits, SetSyncNames
 from agent.configuration.model import Configuration
 from agent.decision.command import RejoinMode
@@ -179,13 +179,11 @@ class PostgresAdapter:
         return await self._settings.start_failure()
 
     async def restart_obstacle(self) -> str:
-        session = PostgresSession(self._instance)
         try:
-            return await unusable_certificate(self._instance, session)
+            async with PostgresSession(self._instance) as session:
+                return await unusable_certificate(self._instance, session)
         except (ActionError, psycopg.Error):  # a restart may be the cure for a server that does not respond
             return ""
-        finally:
-            await session.disconnect()
 
     async def restart_primary(self, holding_clients: AbstractAsyncContextManager[None]) -> None:
         session = PostgresSession(self._instance)
@@ -299,13 +297,8 @@ class PostgresAdapter:
         return timeline
 
     async def disconnect_clients(self, older_than_s: float) -> int:
-        session = PostgresSession(self._instance)
-        try:
-            return len(await session.rows(DISCONNECT, (older_than_s, f"{APPLICATION}%")))
-        except psycopg.Error as error:
-            raise ActionError(f"cannot disconnect the clients of Postgres: {error_summary(error)}") from None
-        finally:
-            await session.disconnect()
+        with as_action_error("cannot disconnect the clients of Postgres"):
+            return len(await query_once(self._instance, DISCONNECT, (older_than_s, f"{APPLICATION}%")))
 
     async def seal(self, guard: Guard) -> None:
         await Seal(self._instance, self._session).apply(guard)
@@ -415,10 +408,7 @@ class StorageMeter:
             self._data_bytes = await self._read_data_bytes()
 
     async def _read_data_bytes(self) -> int:
-        session = PostgresSession(self._instance)
         try:
-            return int((await session.rows(rejoin.SIZE_QUERY))[0][0])
+            return int((await query_once(self._instance, rejoin.SIZE_QUERY))[0][0])
         except (ActionError, psycopg.Error):
             return await in_thread(rejoin.tables_bytes, self._instance.data_dir)
-        finally:
-            await session.disconnect()

@@ -62,14 +62,12 @@ class ArchiveAudit:
             delay_s = min(MAX_DELAY_S, 2 * delay_s)
 
     async def _audit(self, timeline: int) -> Gaps | None:
-        session = PostgresSession(self._instance)
         try:
-            return await close_gaps(self._instance, session, timeline)
+            async with PostgresSession(self._instance) as session:
+                return await close_gaps(self._instance, session, timeline)
         except (ActionError, psycopg.Error) as error:
             log.warning("archive.audit_failed", reason=error_summary(error))
             return None
-        finally:
-            await session.disconnect()
 
     async def close(self) -> None:
         await cancel_and_wait(self._task)

@@ -25,7 +25,7 @@ from actions.postgres.instance import PostgresInstance, parse_lsn
 from actions.postgres.lifecycle import flush
 from actions.postgres.pgbackrest import OTHER_CLUSTER, EarlierBackup, Repository, Stanza
 from actions.postgres.pgbackrest_support import support_problem
-from actions.postgres.session import PostgresSession, error_summary
+from actions.postgres.session import PostgresSession, as_action_error, error_summary, query_once
 from actions.postgres.stanza_owner import (
     OWNER_FILE,
     OWNER_TIMEOUT_S,
@@ -112,14 +112,11 @@ def not_owner_text(group: str, owner: Claim) -> str:
 
 async def finish_promotion(instance: PostgresInstance) -> None:
     """Force the first checkpoint after a promotion. Postgres spreads it over minutes, and pgBackRest refuses a primary until then."""
-    session = PostgresSession(instance)
-    try:
+    async with PostgresSession(instance) as session:
         with contextlib.suppress(ActionError, psycopg.Error):  # pgBackRest reports whatever is wrong with the server
             checkpointed, segment = (await session.rows(TIMELINES))[0]
             if checkpointed != int(segment[:8], 16):
                 await flush(session, CHECKPOINT_S)
-    finally:
-        await session.disconnect()
 
 
 class PostgresBackups(BackupTool):
@@ -149,13 +146,8 @@ class PostgresBackups(BackupTool):
                     self._row_for_root = await self._query(SERVER)
 
     async def _query(self, statement: LiteralString) -> TupleRow:
-        session = PostgresSession(self._instance)
-        try:
-            return (await session.rows(statement))[0]
-        except psycopg.Error as error:
-            raise ActionError(f"cannot query Postgres on {self.node}: {error_summary(error)}") from error
-        finally:
-            await session.disconnect()
+        with as_action_error(f"cannot query Postgres on {self.node}"):
+            return (await query_once(self._instance, statement))[0]
 
     async def _server(self) -> _Server:
         is_standby, system_id, last_archived, replayed, settings = self._row_for_root or await self._query(SERVER)

@@ -148,17 +148,15 @@ class Inspection:
         upstream = self._upstreams.get(self._view.upstream or "") if facts.in_recovery else None
         if facts.in_recovery and (not kept_slots or upstream is None):
             return []
-        session = PostgresSession(self._instance)
         try:
-            if not facts.in_recovery:
-                await drop_slots_of_former_members(session, (self._instance.node, *self._upstreams))
-            if kept_slots:
-                await maintain_kept_slots(self._instance, session, upstream)
+            async with PostgresSession(self._instance) as session:
+                if not facts.in_recovery:
+                    await drop_slots_of_former_members(session, (self._instance.node, *self._upstreams))
+                if kept_slots:
+                    await maintain_kept_slots(self._instance, session, upstream)
         except (ActionError, psycopg.Error) as error:
             sentence = f"cannot synchronise the replication slots in keep_slots ({', '.join(kept_slots)}) with the primary"
             return [_fault("slots_not_kept", f"{sentence}: {error_summary(error)}")]
-        finally:
-            await session.disconnect()
         return []
 
     async def _check_maintenance(self, facts: PostgresFacts) -> list[Finding]:
@@ -178,11 +176,8 @@ class Inspection:
 
     async def _check_archive(self, facts: PostgresFacts) -> list[Finding]:
         """Check that the WAL archive responds, and record its latest timeline."""
-        session = PostgresSession(self._instance)
-        try:
+        async with PostgresSession(self._instance) as session:
             command = await configured_restore_command(self._instance, session)
-        finally:
-            await session.disconnect()
         if not command:
             return []
         try:

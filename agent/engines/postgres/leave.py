@@ -4,13 +4,11 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-import psycopg
-
 from actions.base import ActionError, Guard
 from actions.postgres import logical_slots
 from actions.postgres.files import is_sealed
 from actions.postgres.instance import PostgresInstance
-from actions.postgres.session import PostgresSession, error_summary
+from actions.postgres.session import PostgresSession, as_action_error
 from actions.postgres.settings import change_settings, read_recovery_status
 from actions.postgres.slots import drop_kept_slots
 from actions.postgres.sync_names import SetSyncNames
@@ -29,27 +27,23 @@ async def hand_back(configuration: Configuration, group: str, node: str) -> str:
     """
     instance, _ = instance_and_upstreams(configuration, group, node)
     instance = replace(instance, keeps_logical_slots=False)
-    session = PostgresSession(instance)
-    try:
-        if (await read_recovery_status(session)).in_recovery:
-            await change_settings(instance, session, {"synchronous_standby_names": ""})  # left over from when it was the primary
+    with as_action_error("Postgres returned an error"):
+        async with PostgresSession(instance) as session:
+            if (await read_recovery_status(session)).in_recovery:
+                await change_settings(instance, session, {"synchronous_standby_names": ""})  # left over from when it was the primary
+                await logical_slots.remove_settings(instance, session)
+                await drop_kept_slots(instance, session)
+                await _require_slots_dropped(instance, session)
+                if not await _is_streaming(session):
+                    return "a standby that is NOT replicating. If you keep it, check the primary and this server's log"
+                login = f", with the password in {instance.passfile}" if instance.replication.password else ""
+                return f"a standby: it keeps replicating through primary_conninfo in postgresql.auto.conf{login}"
+            if await in_thread(is_sealed, instance.data_dir):
+                raise ActionError(
+                    f"Postgres would start read-only next time. Start the agents again, run `quorate pause {group}`, then stop them"
+                )
+            await SetSyncNames(instance, session, ()).apply(Guard())
             await logical_slots.remove_settings(instance, session)
-            await drop_kept_slots(instance, session)
-            await _require_slots_dropped(instance, session)
-            if not await _is_streaming(session):
-                return "a standby that is NOT replicating. If you keep it, check the primary and this server's log"
-            login = f", with the password in {instance.passfile}" if instance.replication.password else ""
-            return f"a standby: it keeps replicating through primary_conninfo in postgresql.auto.conf{login}"
-        if await in_thread(is_sealed, instance.data_dir):
-            raise ActionError(
-                f"Postgres would start read-only next time. Start the agents again, run `quorate pause {group}`, then stop them"
-            )
-        await SetSyncNames(instance, session, ()).apply(Guard())
-        await logical_slots.remove_settings(instance, session)
-    except psycopg.Error as error:
-        raise ActionError(f"Postgres returned an error: {error_summary(error)}") from None
-    finally:
-        await session.disconnect()
     return "the primary: commits no longer wait for a standby (synchronous_standby_names is empty in postgresql.auto.conf)"
 
 

@@ -81,11 +81,8 @@ async def require_loaded(
 
 
 async def _unreadable_tls_file(instance: PostgresInstance) -> str:
-    session = PostgresSession(instance)
-    try:
+    async with PostgresSession(instance) as session:
         return await unreadable_tls_file(await tls_files(instance, session), session)
-    finally:
-        await session.disconnect()
 
 
 async def describe_values(instance: PostgresInstance, wanted: WantedSettings, changed: Collection[str]) -> list[str]:

@@ -21,7 +21,7 @@ from actions.postgres.managed_files import Contents, ParameterFiles
 from actions.postgres.offline import read_setting, rejection_of
 from actions.postgres.process import current_postmaster, request_reload
 from actions.postgres.server_log import log_sizes
-from actions.postgres.session import PostgresSession, error_summary
+from actions.postgres.session import PostgresSession, error_summary, query_once
 from agent.configuration.parsing.document import Problem, dotted_path
 from agent.engines.contract import LoginResults, SettingsRefused
 from agent.engines.postgres import lockouts
@@ -162,15 +162,12 @@ class ManagedSettings:
     async def _overridden(self) -> str:
         if self._wanted is None or not self._wanted.parameters:
             return ""
-        session = PostgresSession(self._instance)
         try:
-            for name, file in await session.rows(_OVERRIDDEN):
+            for name, file in await query_once(self._instance, _OVERRIDDEN):
                 remedy = f"Run there: ALTER SYSTEM RESET {name}" if str(file).endswith(".auto.conf") else "Remove it there"
                 return f"ignores {name} in postgres.parameters, because {file} overrides it. {remedy}"
         except (ActionError, psycopg.Error):
             pass
-        finally:
-            await session.disconnect()
         return ""
 
     async def change(self, wanted: WantedSettings) -> tuple[str, ...]:
@@ -285,10 +282,7 @@ class ManagedSettings:
         await in_thread(request_reload, self._instance.data_dir)
 
     async def _hba_file(self) -> str:
-        session = PostgresSession(self._instance)
         try:
-            return str((await session.rows("SHOW hba_file"))[0][0])
+            return str((await query_once(self._instance, "SHOW hba_file"))[0][0])
         except (ActionError, psycopg.Error):
             return await read_setting(self._instance, "hba_file")
-        finally:
-            await session.disconnect()

@@ -9,7 +9,6 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, LiteralString
 
-import psycopg
 from psycopg.rows import TupleRow
 
 from actions.base import ActionError
@@ -18,7 +17,7 @@ from actions.postgres import files
 from actions.postgres.archive_history import History
 from actions.postgres.instance import PostgresInstance
 from actions.postgres.pgbackrest import Stanza
-from actions.postgres.session import PostgresSession, error_summary
+from actions.postgres.session import as_action_error, query_once
 from actions.postgres.stage import Stage, Supervision
 from agent.engines.postgres.backups import stanza_of
 from agent.jobs.contract import JobContext, JobRefused
@@ -45,13 +44,8 @@ def local_stanza(host: Host, group: str) -> Stanza:
 
 async def query(instance: PostgresInstance, statement: LiteralString, parameters: Sequence[object] = ()) -> TupleRow:
     """Run a statement on this member's server and return its first row. Raise ActionError if it fails."""
-    session = PostgresSession(replace(instance, query_timeout_s=QUERY_TIMEOUT_S))
-    try:
-        return (await session.rows(statement, parameters))[0]
-    except psycopg.Error as error:
-        raise ActionError(f"cannot query Postgres on {instance.node}: {error_summary(error)}") from None
-    finally:
-        await session.disconnect()
+    with as_action_error(f"cannot query Postgres on {instance.node}"):
+        return (await query_once(replace(instance, query_timeout_s=QUERY_TIMEOUT_S), statement, parameters))[0]
 
 
 async def history_of(instance: PostgresInstance) -> History:

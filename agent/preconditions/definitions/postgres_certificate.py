@@ -49,14 +49,12 @@ async def postgres_certificate(context: Context) -> AsyncIterator[Observation]:
         return
     is_verified = instance.tls.get("sslmode", "").startswith("verify")
     yield expiry(context, "served", f"the certificate that Postgres on {context.node} serves", served, is_verified=is_verified)
-    session = PostgresSession(instance)
     try:
-        files = await tls_files(instance, session)
+        async with PostgresSession(instance) as session:
+            files = await tls_files(instance, session)
     except (ActionError, psycopg.Error) as error:
         yield unknown("", f"cannot read the TLS settings of Postgres on {context.node} ({error_summary(error)})")
         return
-    finally:
-        await session.disconnect()
     if certificate := files.get("ssl_cert_file"):
         yield await in_thread(file_in_use, context, "Postgres", served, certificate)
     if ca := files.get("ssl_ca_file"):

@@ -12,7 +12,7 @@ from psycopg.rows import TupleRow
 
 from actions.base import ActionError
 from actions.postgres.instance import REWIND_FUNCTIONS
-from actions.postgres.session import PostgresSession, error_summary
+from actions.postgres.session import error_summary, query_once
 from agent.configuration.engine_section import postgres_of
 from agent.decision.severity import Severity
 from agent.preconditions.definition import Context, Observation, Scope, failed, precondition, unknown
@@ -95,8 +95,5 @@ def data_directory_mode(context: Context) -> Iterator[Observation]:
 
 
 async def _local_rows(context: Context, query: LiteralString, parameters: Sequence[object] = ()) -> list[TupleRow]:
-    session = PostgresSession(await context.once_in_thread(local_postgres))
-    try:
-        return await session.rows(query, parameters)
-    finally:
-        await session.disconnect()
+    instance = await context.once_in_thread(local_postgres)
+    return await query_once(instance, query, parameters)

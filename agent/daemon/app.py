@@ -241,12 +241,9 @@ class App:
                 event_task.cancel()
             if reload_task.done():
                 reload_task.result()
-            failures = {name: loop.task_error for name, loop in parts.groups.items()} | {
-                name: loop.failed for name, loop in parts.sentinel_groups.items()
-            }
-            for name, failure in failures.items():
-                if failure is not None:
-                    log.error("agent.failed", group=name, reason=repr(failure))
+            for name, loop in (parts.groups | parts.sentinel_groups).items():
+                if loop.task_error is not None:
+                    log.error("agent.failed", group=name, reason=repr(loop.task_error))
                     return 70
             subsystems.jobs.poll_markers()
             await groups.ensure_watchdog()

@@ -21,7 +21,7 @@ from agent.decision.command import Resource
 from agent.decision.event_kind import EventKind
 from agent.decision.group import FenceLayer, GroupSpec
 from agent.engines.contract import LeaderProbe
-from agent.engines.parts import build_sentinel_loop, parts_of
+from agent.engines.parts import parts_of
 from agent.group.commands.lease import shutdown_warning
 from agent.group.context import ExecutorContext
 from agent.group.context import RemoteFence as Means
@@ -116,6 +116,7 @@ class Groups:
             loop.context.runtime_state.host = host
 
     def _build_sentinel_group(self, spec: GroupSpec) -> SentinelLoop:
+        from agent.engines.sentinel.loop import SentinelLoop  # noqa: PLC0415 - only if there is such a group
         from agent.engines.sentinel.reporter import SentinelReporter  # noqa: PLC0415 - only if there is such a group
 
         parts = self._parts
@@ -124,7 +125,7 @@ class Groups:
         group = parts.configuration.groups[spec.name]
         vips = build_vips(name, group, node, spec.site_of(node)) if node in group.members else ()
         persistent_state = PersistentGroupState(parts.state_dir, name)
-        loop = build_sentinel_loop(parts.configuration, name, node, parts.clock, parts.audit, persistent_state, hooks_of(group), vips)
+        loop = SentinelLoop(parts.configuration, name, node, parts.clock, parts.audit, persistent_state, hooks_of(group), vips)
         reporter = SentinelReporter(name, node, parts.clock, parts.audit, parts.metrics, parts.coordinator)
         loop.on_verdict = reporter.on_verdict
         loop.drill_note = reporter.drill_note = lambda: parts.drill_note(name)

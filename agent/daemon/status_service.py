@@ -196,7 +196,7 @@ class StatusService:
                 return False, f"the control loop of group {name} has stopped"
             if loop.decision is None:
                 return False, f"group {name} has not been evaluated yet"
-        if failed_groups := [name for name, sentinel in self._parts.sentinel_groups.items() if sentinel.failed is not None]:
+        if failed_groups := [name for name, sentinel in self._parts.sentinel_groups.items() if sentinel.task_error is not None]:
             return False, f"the control loop of group {failed_groups[0]} has stopped"
         if not self._is_up(self._response_age_s(self._parts.clock.now())):
             return False, "the coordinator is unreachable"

@@ -7,17 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from agent.configuration.model import Configuration
 from agent.engines.contract import LeaderProbe, Service
-
-if TYPE_CHECKING:
-    from agent.engines.sentinel.loop import SentinelLoop
-    from agent.reporting.events import EventLog
-    from agent.routing.hooks import HookRunStore, HookSpec
-    from agent.routing.vips import VipDriver
-    from agent.toolkit.clock import Clock
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,25 +52,3 @@ ENGINES: Mapping[str, Callable[[], EngineParts]] = {"postgres": _postgres, "redi
 def parts_of(configuration: Configuration, group: str) -> EngineParts:
     """Return the components of this group's engine."""
     return ENGINES[configuration.groups[group].engine]()
-
-
-def build_sentinel_loop(
-    configuration: Configuration,
-    group: str,
-    node: str,
-    clock: Clock,
-    audit: EventLog,
-    persistent_state: HookRunStore,
-    hooks: tuple[HookSpec, ...],
-    vips: tuple[VipDriver, ...],
-) -> SentinelLoop:
-    """Construct the loop of a Sentinel group, without starting it. On a witness it only observes."""
-    from agent.engines.sentinel.loop import SentinelLoop  # noqa: PLC0415 - loaded on demand
-
-    is_member = node in configuration.groups[group].members
-    loop = SentinelLoop(configuration, group, node, clock, audit, persistent_state, hooks if is_member else ())
-    if vips:
-        from agent.routing.vips import Vips  # noqa: PLC0415 - it needs the logger, which validation does not load
-
-        loop.follower.vips = Vips(vips, clock, loop.vips_changed)
-    return loop

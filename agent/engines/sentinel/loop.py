@@ -35,6 +35,7 @@ from agent.reporting.status import GroupStatus
 from agent.reporting.usable_roles import UsableRoles
 from agent.reporting.write_availability import WriteAvailability, WritesListener, next_availability
 from agent.routing.hooks import HookRunStore, HookSpec
+from agent.routing.vips import VipDriver, Vips
 from agent.toolkit.clients.redis_client import load_redis
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationRefused
@@ -56,7 +57,7 @@ log = structlog.get_logger()
 
 
 class SentinelLoop:
-    """The loop of one Sentinel group. `vips_changed` is the callback for the code that builds its VIPs."""
+    """The loop of one Sentinel group. On a witness it only observes."""
 
     def __init__(
         self,
@@ -67,6 +68,7 @@ class SentinelLoop:
         audit: EventLog,
         persistent_state: HookRunStore,
         hooks: tuple[HookSpec, ...],
+        vips: tuple[VipDriver, ...] = (),
     ) -> None:
         section = configuration.groups[group]
         self.settings: Sentinel = sentinel_of(section)
@@ -77,7 +79,10 @@ class SentinelLoop:
         self._members = members_of(configuration, group)
         self._witnesses = tuple(sorted(section.witnesses))
         follower_settings = FollowerSettings(group, node, self.settings.hold, self.settings.every)
+        hooks = hooks if node in section.members else ()
         self.follower = SentinelFollower(follower_settings, clock, persistent_state, hooks, self._on_routed, self._on_hooks_finished)
+        if vips:
+            self.follower.vips = Vips(vips, clock, self.vips_changed)
         names = MemberNames(self._members)
         self._watches = tuple(
             SentinelWatch(name, self.settings, clock, self._update_verdict, self._on_switch_master, self._poll_interval_s, names)
@@ -119,7 +124,7 @@ class SentinelLoop:
         await self.follower.close()
 
     @property
-    def failed(self) -> BaseException | None:
+    def task_error(self) -> BaseException | None:
         """The exception that ended one of the tasks, if any. It indicates a bug."""
         finished = (task for task in self._tasks if task.done() and not task.cancelled())
         return next((error for task in finished if (error := task.exception()) is not None), None)

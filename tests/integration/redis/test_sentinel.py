@@ -21,7 +21,6 @@ from agent.decision.command import HookRole, IntentOutcome
 from agent.decision.event_kind import EventKind
 from agent.decision.situation import SentinelSituation
 from agent.decision.view import IntentKind
-from agent.engines.parts import build_sentinel_loop
 from agent.engines.sentinel import watch
 from agent.engines.sentinel.loop import SentinelLoop
 from agent.group.disk.persistent_state import PersistentGroupState
@@ -150,13 +149,13 @@ async def running_environment(
                 audit = env.audits[node] = EventLog(clock, structlog.get_logger())
                 vips = (FakeVip(network, node),) if node != "eye" else ()
                 persistent_state = PersistentGroupState(states, "cache")
-                loop = env.loops[node] = build_sentinel_loop(configuration, "cache", node, clock, audit, persistent_state, hooks, vips)
+                loop = env.loops[node] = SentinelLoop(configuration, "cache", node, clock, audit, persistent_state, hooks, vips)
                 await loop.start()
                 stack.push_async_callback(loop.stop)
             await eventually_async(lambda: network.holders == ["n0"], 20, "the master holds the VIP")
             await env.wait_for_leader("n0")
             yield env
-            assert [loop.failed for loop in env.loops.values()] == [None] * 4
+            assert [loop.task_error for loop in env.loops.values()] == [None] * 4
 
 
 async def test_vip_moves_to_the_new_master_after_a_crash(server_binary: Path, tmp_path: Path) -> None:

@@ -10,7 +10,7 @@ import structlog
 
 from agent.configuration.loader import parse
 from agent.decision.command import HookRole
-from agent.engines.parts import build_sentinel_loop
+from agent.engines.sentinel.loop import SentinelLoop
 from agent.group.disk.persistent_state import PersistentGroupState
 from agent.group.disk.state_directory import StateDirectory
 from agent.reporting.events import EventLog
@@ -33,8 +33,8 @@ def test_witness_gets_no_hooks_and_no_vips(state_dir: StateDirectory) -> None:
     configuration = parse(CONFIG_TEXT, "f", {})
     clock = ShiftedClock()
     audit = EventLog(clock, structlog.get_logger())
-    member = build_sentinel_loop(configuration, "cache", "r1", clock, audit, PersistentGroupState(state_dir, "cache"), HOOKS, (FakeVip(),))
-    witness = build_sentinel_loop(configuration, "cache", "eye", clock, audit, PersistentGroupState(state_dir, "cache"), HOOKS, ())
+    member = SentinelLoop(configuration, "cache", "r1", clock, audit, PersistentGroupState(state_dir, "cache"), HOOKS, (FakeVip(),))
+    witness = SentinelLoop(configuration, "cache", "eye", clock, audit, PersistentGroupState(state_dir, "cache"), HOOKS, ())
     assert (member.follower._hooks, member.follower.vips is None) == (HOOKS, False)
     assert (witness.follower._hooks, witness.follower.vips) == ((), None)
 

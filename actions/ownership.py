@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from actions.base import ActionError
-from agent.toolkit.files import replacing
+from agent.toolkit.files import open_descriptor, replacing
 
 RENAME_IMPOSSIBLE = frozenset({errno.EBUSY, errno.EACCES, errno.EPERM, errno.EROFS})
 """The errors that prevent a rename over a file: it is a mount point (a container's redis.conf), or its directory is not writable."""
@@ -89,18 +89,12 @@ def set_path_owner(path: Path, uid: int, gid: int = -1, mode: int | None = None)
     """
     if not (path.is_file() or path.is_dir()):
         raise ActionError(f"cannot change the owner of {path}: not a regular file or directory")
-    fd = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
-    try:
+    with open_descriptor(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK) as fd:
         set_owner(fd, uid, gid, mode)
-    finally:
-        os.close(fd)
 
 
 def set_path_mode(path: Path, examined: os.stat_result, mode: int) -> None:
     """Set the mode of a file or directory, which may be behind a link, unless it is no longer the one that was examined."""
-    fd = os.open(path, os.O_PATH)
-    try:
+    with open_descriptor(path, os.O_PATH) as fd:
         if os.path.samestat(os.fstat(fd), examined) and (stat.S_ISREG(examined.st_mode) or stat.S_ISDIR(examined.st_mode)):
             Path(f"/proc/self/fd/{fd}").chmod(mode)
-    finally:
-        os.close(fd)

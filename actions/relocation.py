@@ -9,7 +9,7 @@ import stat
 from pathlib import Path
 
 from actions.ownership import create_file, set_owner_like
-from agent.toolkit.files import sync_directory
+from agent.toolkit.files import open_descriptor, sync_directory
 
 CHUNK_BYTES = 8 << 20
 
@@ -46,11 +46,8 @@ def is_same_file_system(first: Path, second: Path) -> bool:
 def make_directory(path: Path, owner_stat: os.stat_result) -> None:
     """Create a directory that only the owner in `owner_stat` can use, unless it exists."""
     path.mkdir(mode=0o700, exist_ok=True)
-    fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
-    try:
+    with open_descriptor(path, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW) as fd:
         set_owner_like(fd, owner_stat)
-    finally:
-        os.close(fd)
 
 
 def _copy(source: Path, target: Path) -> None:

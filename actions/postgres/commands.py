@@ -20,6 +20,7 @@ from actions.base import ActionError
 from actions.command import run_command
 from actions.instance import Login
 from actions.postgres.instance import PostgresInstance
+from agent.toolkit.files import open_descriptor
 from agent.toolkit.system.program import Credentials, Tail, credentials_of_user
 from agent.toolkit.threads import in_thread
 
@@ -77,8 +78,7 @@ async def run_as_owner(
 def launch(instance: PostgresInstance, program: str, *arguments: str) -> subprocess.Popen[bytes]:
     """Start a program that outlives this process. Its output is appended to the server's log, which must exist. Blocks."""
     command = (str(find_program(instance, program)), *arguments)
-    log = os.open(instance.log_file, os.O_WRONLY | os.O_APPEND | os.O_NOFOLLOW)
-    try:
+    with open_descriptor(instance.log_file, os.O_WRONLY | os.O_APPEND | os.O_NOFOLLOW) as log:
         process = subprocess.Popen(
             command,
             stdin=subprocess.DEVNULL,
@@ -90,8 +90,6 @@ def launch(instance: PostgresInstance, program: str, *arguments: str) -> subproc
             umask=0o077,
             **_privileges(instance.os_user),
         )
-    finally:
-        os.close(log)
     threading.Thread(target=process.wait, daemon=True).start()  # reap it even if the caller stops waiting
     return process
 

@@ -19,7 +19,7 @@ from typing import BinaryIO
 from actions.base import ActionError
 from actions.ownership import create_file, replace_file
 from actions.postgres.instance import PostgresInstance, parse_lsn, passfile_content
-from agent.toolkit.files import sync_directory
+from agent.toolkit.files import open_descriptor, sync_directory
 from agent.toolkit.threads import lock_of
 
 SEAL = "standby.signal"
@@ -72,14 +72,11 @@ def renew_passfile(instance: PostgresInstance) -> None:
 
 def read_bytes(path: Path, limit_bytes: int = 1 << 20) -> bytes:
     """Return up to `limit_bytes` of a file. Raises FileNotFoundError if it is missing, and ActionError if it is not a regular file."""
-    fd = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
-    try:
+    with open_descriptor(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK) as fd:
         if not stat.S_ISREG(os.fstat(fd).st_mode):
             raise ActionError(f"{path} is not a regular file")
         with open(fd, "rb", closefd=False) as file:
             return file.read(limit_bytes)
-    finally:
-        os.close(fd)
 
 
 # ------------------------------------------------------------------ the seal

@@ -26,7 +26,7 @@ from actions.postgres.instance import STARTED_AS, stream_name
 from agent.toolkit.polling import Polling
 from agent.toolkit.threads import in_thread
 from agent.watchdog.evidence import STATUS_LINE, require_no_hidden_postgres
-from agent.watchdog.process import runs_as_owner
+from agent.watchdog.process import runs_as_owner, title_of
 from agent.watchdog.process_access import inspect
 
 
@@ -155,10 +155,7 @@ def _read_lines(path: Path) -> list[bytes]:
 
 def process_title(pid: int) -> str:
     """Return the title of a Postgres process, such as `postgres: startup recovering 000000010000000000000003`, or an empty string."""
-    try:
-        title = Path(f"/proc/{pid}/cmdline").read_bytes().rstrip(b"\0").decode("utf-8", "replace")
-    except OSError:
-        return ""
+    title = title_of(pid)
     return title if title.startswith("postgres:") else ""
 
 

@@ -17,7 +17,7 @@ from pathlib import Path
 from actions.ownership import set_owner_like
 from actions.postgres.files import read_bytes, write_durably
 from actions.postgres.own_files import own_files
-from agent.toolkit.files import sync_directory
+from agent.toolkit.files import open_descriptor, sync_directory
 
 
 def saved_files_dir(data_dir: Path) -> Path:
@@ -89,8 +89,5 @@ def _copy(source: Path, target: Path, names: Iterable[str]) -> None:
 def make_private_directory(directory: Path, owner_stat: os.stat_result) -> None:
     """Create a directory with the owner and mode in `owner_stat`, limited to mode 0750."""
     directory.mkdir(mode=0o700)
-    fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
-    try:
+    with open_descriptor(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW) as fd:
         set_owner_like(fd, owner_stat, stat.S_IMODE(owner_stat.st_mode) & 0o750)
-    finally:
-        os.close(fd)

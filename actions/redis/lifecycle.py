@@ -26,6 +26,7 @@ from actions.redis.instance import Address, RedisInstance
 from actions.redis.process import find_server, processes_of
 from actions.redis.replication import read_published_timeline
 from actions.redis.session import RedisRefused, RedisSession, connected
+from agent.toolkit.files import open_descriptor
 from agent.toolkit.polling import Polling
 from agent.toolkit.system.program import Credentials, credentials_of_user
 from agent.toolkit.text import size_text
@@ -121,13 +122,10 @@ def _launch(instance: RedisInstance) -> None:
         privileges = credentials_of_user(instance.os_user, with_groups=False)
     command = ("setsid", "--fork", instance.program, str(instance.config_file), "--dir", str(instance.data_dir))
     environment = {"PATH": os.environ.get("PATH", os.defpath)}
-    log = os.open(instance.log_file, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_NOFOLLOW, 0o600)
-    try:
+    with open_descriptor(instance.log_file, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_NOFOLLOW, 0o600) as log:
         code = subprocess.call(
             command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=instance.data_dir, env=environment, **privileges
         )
-    finally:
-        os.close(log)
     if code != 0:
         raise ActionError(f"cannot run {instance.program}: {_last_line(instance.log_file)}")
 

@@ -23,6 +23,7 @@ from agent.jobs.workspace import Workspace
 from agent.reporting.job_status import JobOutcome
 from agent.toolkit.codec import CodecError, from_json, to_json
 from agent.toolkit.errors import CoordinationError, QuorateError
+from agent.toolkit.files import open_descriptor
 from agent.toolkit.instant import Instant, holder_elapsed_s, observer_elapsed_s
 from agent.toolkit.polling import Polling
 from agent.toolkit.security.masking import mask
@@ -274,11 +275,8 @@ def _read_part(file: Path, offset: int, max_bytes: int) -> bytes:
 
     The directory belongs to the server's user, who could otherwise link to a file that only the agent can read.
     """
-    fd = os.open(file, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
-    try:
+    with open_descriptor(file, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK) as fd:
         return os.pread(fd, max_bytes, offset)
-    finally:
-        os.close(fd)
 
 
 def _claim_of(job: Job) -> tuple[object, ...]:

@@ -12,28 +12,12 @@ from agent.reporting.job_status import JobKindStatus, JobStatus
 
 OVERDUE_AFTER_MISSED = 2
 
+_COPIED_FIELDS = tuple(name for name in JobStatus.__slots__ if name in Job.__slots__ and name not in ("step", "progress"))
+"""A status has these from the job's record. Only an open job shows its step and progress."""
+
 
 def job_status(job: Job) -> JobStatus:
-    status = JobStatus(
-        identity=job.identity,
-        subject=job.subject,
-        kind=job.kind,
-        who=job.who,
-        why=job.why,
-        started_wall_s=job.started_wall_s,
-        parameters=job.parameters,
-        schedule=job.schedule,
-        fraction=job.fraction,
-        question=job.question,
-        results=job.results,
-        events=job.events,
-        report=job.report,
-        outcome=job.outcome,
-        sentence=job.sentence,
-        way_back=job.way_back,
-        ended_wall_s=job.ended_wall_s,
-        has_undo_failed=job.has_undo_failed,
-    )
+    status = JobStatus(**{name: getattr(job, name) for name in _COPIED_FIELDS})
     if job.ended_wall_s is not None:
         return status
     step = job.current_step

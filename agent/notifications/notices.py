@@ -14,6 +14,7 @@ from enum import StrEnum
 
 from agent.reporting.status import Level
 from agent.toolkit.text import clean
+from agent.toolkit.time_text import format_timestamp
 from agent.toolkit.units import format_elapsed
 
 VERSION = 1
@@ -184,11 +185,6 @@ def _notice_json(notice: Notice) -> Mapping[str, object]:
         "time": format_timestamp(notice.wall_s),
         "labels": dict(notice.labels),
     }
-
-
-def format_timestamp(wall_s: float) -> str:
-    """Format a Unix time as an RFC 3339 timestamp in UTC."""
-    return f"{datetime.fromtimestamp(wall_s, UTC):%Y-%m-%dT%H:%M:%SZ}"
 
 
 _CHAT_ESCAPES = {"&": "&amp;", "<": "&lt;", ">": "&gt;"}

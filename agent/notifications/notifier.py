@@ -22,7 +22,7 @@ from agent.monitoring.context import SubsystemContext
 from agent.notifications.conditions import alert_conditions, channel_condition, unknown_backup_conditions
 from agent.notifications.dedup import KEY_PREFIX, RateLimit, VersionedLog, parse_logs
 from agent.notifications.dispatcher import ChannelDispatcher
-from agent.notifications.notices import VERSION, escape_for_chat, format_timestamp
+from agent.notifications.notices import VERSION, escape_for_chat
 from agent.notifications.outbox import Outbox
 from agent.notifications.transports import WEBHOOK_TIMEOUT_S, WebhookTransport, build_transport
 from agent.reporting.metrics import Metrics
@@ -30,6 +30,7 @@ from agent.reporting.status import Level, StatusDocument, Verdict
 from agent.toolkit.instant import observer_elapsed_s
 from agent.toolkit.repeated_warning import RepeatedWarning
 from agent.toolkit.restarting import keep_running
+from agent.toolkit.time_text import format_timestamp
 from agent.toolkit.waiting import cancel_and_wait
 
 log = structlog.get_logger()

@@ -30,6 +30,7 @@ from agent.setup.first_postgres import first_member, poll_coordinator, reason_gr
 from agent.setup.stanza_takeover import Takeover
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import CoordinationError, QuorateError, UsageError
+from agent.toolkit.files import open_descriptor
 from agent.toolkit.instant import observer_elapsed_s
 from agent.toolkit.system.mounts import missing_mount
 from agent.toolkit.threads import in_thread
@@ -119,15 +120,12 @@ def next_step_hint(group: str, node: str, *, has_lease: bool) -> str:
 @contextlib.contextmanager
 def restore_lock(directory: Path) -> Iterator[None]:
     """Lock the directory against a second restore, which would delete the first one's staged copy."""
-    handle = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
-    try:
+    with open_descriptor(directory, os.O_RDONLY | os.O_DIRECTORY) as handle:
         try:
             fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             raise ActionError(f"another restore is running in {directory}. Wait until it has finished") from None
         yield
-    finally:
-        os.close(handle)
 
 
 def _reason_data_exists(entries: Mapping[str, Entry], group: str, members: Collection[str]) -> str:

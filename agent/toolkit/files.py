@@ -73,6 +73,16 @@ def replace_file(path: Path, content: bytes, durable: bool) -> None:
         raise (WriteOutcomeUnknown if isinstance(error, NotDurable) else StorageError)(str(write_error(path, error))) from error
 
 
+@contextlib.contextmanager
+def open_descriptor(path: Path | str, flags: int, mode: int = 0o600) -> Iterator[int]:
+    """Like `os.open`, but close the descriptor when the block ends."""
+    fd = os.open(path, flags, mode)
+    try:
+        yield fd
+    finally:
+        os.close(fd)
+
+
 def write_all(fd: int, content: bytes) -> None:
     """Write all of `content`, continuing after partial writes."""
     remaining = memoryview(content)
@@ -82,11 +92,8 @@ def write_all(fd: int, content: bytes) -> None:
 
 def sync_directory(directory: Path) -> None:
     """Flush the directory's entries to disk."""
-    fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
+    with open_descriptor(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC) as fd:
         os.fsync(fd)
-    finally:
-        os.close(fd)
 
 
 def write_error(path: Path, error: OSError) -> StorageError:

@@ -70,3 +70,8 @@ def parse_time(text: str) -> float:
 def format_time(wall_s: float) -> str:
     """Format a Unix time in UTC, with a fraction of a second only if there is one."""
     return f"{datetime.fromtimestamp(wall_s, UTC).replace(tzinfo=None).isoformat(' ')}Z"
+
+
+def format_timestamp(wall_s: float) -> str:
+    """Format a Unix time as an RFC 3339 timestamp in UTC."""
+    return f"{datetime.fromtimestamp(wall_s, UTC):%Y-%m-%dT%H:%M:%SZ}"

@@ -6,10 +6,10 @@ import csv
 import io
 import re
 from collections.abc import Iterable, Sequence
-from datetime import UTC, datetime
 
 from agent.monitoring.availability.report import Availability, Outage, UptimeReport
 from agent.toolkit.text import pluralise, without_controls
+from agent.toolkit.time_text import format_timestamp
 
 _SUBJECT_COLUMNS = (
     *("kind", "name", "node", "labels", "start", "end", "availability_ratio", "available_s", "down_s", "unknown_s", "maintenance_s"),
@@ -42,14 +42,14 @@ def _subject_row(subject: Availability, report: UptimeReport) -> Sequence[object
     objective = subject.objective
     return (
         *map(_text, (subject.kind, subject.name, subject.node, labels)),
-        *(_time(report.start_wall_s), _time(report.end_wall_s), subject.availability_ratio),
+        *(format_timestamp(report.start_wall_s), format_timestamp(report.end_wall_s), subject.availability_ratio),
         *(subject.available_s, subject.down_s, subject.unknown_s, subject.maintenance_s, subject.unobserved_s, subject.outages),
         *((None,) * 4 if objective is None else (objective.ratio, objective.state.value, objective.budget_s, objective.budget_left_s)),
     )
 
 
 def _outage_row(outage: Outage) -> Sequence[object]:
-    times = (_time(outage.start_wall_s), None if outage.is_ongoing else _time(outage.end_wall_s))
+    times = (format_timestamp(outage.start_wall_s), None if outage.is_ongoing else format_timestamp(outage.end_wall_s))
     names = map(_text, (outage.kind, outage.name, outage.node))
     return (*names, *times, outage.down_s, outage.count, _text(outage.cause), _text(outage.message))
 
@@ -57,10 +57,6 @@ def _outage_row(outage: Outage) -> Sequence[object]:
 def _text(text: str) -> str:
     text = _FORMULA.sub(r"\1'", without_controls(text))
     return f"'{text}" if _VALUE.fullmatch(text) else text
-
-
-def _time(wall_s: float) -> str:
-    return f"{datetime.fromtimestamp(wall_s, UTC):%Y-%m-%dT%H:%M:%SZ}"
 
 
 def _csv(columns: Sequence[str], rows: Iterable[Sequence[object]]) -> str:

@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from agent.toolkit.system.processes import START_TIME_FIELD, stat_fields
 from agent.watchdog.linux import pidfd_open, pidfd_send_signal
-from agent.watchdog.process import age_s
+from agent.watchdog.process import age_s, is_same_directory
 from agent.watchdog.process_access import inspect
 
 POLL_S = 0.005
@@ -58,15 +58,6 @@ def parent_of(pid: int) -> int | None:
     return None
 
 
-def is_any_runnable(pids: Iterable[int]) -> bool:
-    """Return whether any of the processes is using a CPU or waiting for one. A stopped, deadlocked or I/O-blocked process is not."""
-    for pid in pids:
-        with contextlib.suppress(OSError, IndexError):
-            if stat_fields(pid)[0] == b"R":
-                return True
-    return False
-
-
 def oldest_age_s(pids: Iterable[int]) -> float | None:
     """Return the age of the oldest of the processes, or None if none of them exists."""
     ages = []
@@ -85,17 +76,19 @@ def has_working_directory(pid: int, directory: Path) -> bool:
 
     The main thread may have exited while another thread still holds the port.
     """
+
+    def is_directory(cwd: str) -> bool:
+        if os.readlink(cwd) == "/":  # noqa: PTH115 - called for every process, most of which run there
+            return False
+        status = directory.stat()
+        return is_same_directory(cwd, status.st_dev, status.st_ino)
+
     with contextlib.suppress(OSError):
-        return _is_same_file(pid, "cwd", directory)
+        return inspect(pid, "cwd", is_directory)
     with contextlib.suppress(OSError):
         threads = os.listdir(f"/proc/{pid}/task")  # noqa: PTH208
-        return any(_is_same_file(pid, f"task/{thread}/cwd", directory) for thread in threads if thread != str(pid))
+        return any(inspect(pid, f"task/{thread}/cwd", is_directory) for thread in threads if thread != str(pid))
     return False
-
-
-def _is_same_file(pid: int, entry: str, path: Path) -> bool:
-    """Compare inodes, so that links and mounts do not matter."""
-    return os.path.samestat(inspect(pid, entry, os.stat), path.stat())
 
 
 def runs_old_binary(pid: int | None, program: str | Path) -> bool:
@@ -108,7 +101,7 @@ def runs_old_binary(pid: int | None, program: str | Path) -> bool:
         path = Path(shutil.which(program) or program)
         with path.open("rb") as file:
             is_script = file.read(2) == b"#!"
-        return not is_script and not _is_same_file(pid, "exe", path)
+        return not is_script and not os.path.samestat(inspect(pid, "exe", os.stat), path.stat())
     return False
 
 

@@ -9,11 +9,12 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable
-from typing import Protocol
+from typing import Protocol, TypeVar
 
 from agent.watchdog import deadline as rules
 from agent.watchdog.address import remove_address
 from agent.watchdog.deadline import NANOSECONDS, Deadline, GroupState, Moment, Refusal, Target, TargetKind
+from agent.watchdog.disk_thread import DiskThread
 from agent.watchdog.evidence import is_in_production, is_postmaster_alive, is_writable, require_no_hidden_postgres
 from agent.watchdog.guarded_group import Fence, GuardedGroup, keepalive_objection, longest_lease_and_budget_ns
 from agent.watchdog.host import read_clocks
@@ -33,6 +34,9 @@ from agent.watchdog.protocol import (
     Suspend,
 )
 from agent.watchdog.targets import can_kill, is_active, kill_target
+
+A = TypeVar("A")
+T = TypeVar("T")
 
 MILLISECOND_NS = 1_000_000
 KILL_INTERVAL_NS = 2 * MILLISECOND_NS
@@ -64,6 +68,7 @@ class Guard:
         self._log = log
         self._store = store
         self._watches: dict[str, GuardedGroup] = {}
+        self._threads: dict[str, DiskThread] = {}
         self._saved_pauses: dict[str, Deadline] = {}
         self._next_save_ns = 0
 
@@ -116,7 +121,7 @@ class Guard:
         if first_deadline is not None:
             return _refused(Refusal.ARMED) if conflicting_groups else self._adopt(request.group, target, first_deadline)
         has_moved = watch is not None and _location(watch.state.target) != _location(target)
-        abandons_writable_target = watch is not None and has_moved and not _is_proven_not_writable(watch.state.target)
+        abandons_writable_target = watch is not None and has_moved and not self._is_proven_not_writable(request.group)
         displaced_groups = [*conflicting_groups, request.group] if abandons_writable_target else conflicting_groups
         if not all(rules.is_idle(self._watches[name].state) for name in displaced_groups):
             return _refused(Refusal.ARMED)
@@ -188,7 +193,7 @@ class Guard:
         is_new_epoch = rules.needs_proof(watch.state, deadline.epoch)
         if is_new_epoch and not can_kill(watch.state.target):  # an earlier watchdog with more privileges may have registered it
             return _refused(Refusal.CANNOT_KILL)
-        is_proven_not_writable = is_new_epoch and _is_proven_not_writable(watch.state.target)
+        is_proven_not_writable = is_new_epoch and self._is_proven_not_writable(request.group)
 
         def transition() -> GroupState | Refusal:
             return rules.hand_over(watch.state, deadline, read_clocks(), proven_not_writable=is_proven_not_writable)
@@ -221,7 +226,7 @@ class Guard:
             return _refused(Refusal.UNKNOWN_GROUP)
         if watch.is_provisional and not watch.state.latched:
             return self._unregister(request.group)
-        is_proven_not_writable = _is_proven_not_writable(watch.state.target)
+        is_proven_not_writable = self._is_proven_not_writable(request.group)
         return self._apply_transition(
             request.group, watch, lambda: rules.disarm(watch.state, read_clocks(), proven_not_writable=is_proven_not_writable)
         )
@@ -265,7 +270,7 @@ class Guard:
             return _refused(Refusal.UNKNOWN_GROUP)
         if not watch.state.latched:
             watch.state = rules.begin_fence(watch.state)
-            self._attempt_kill(watch, "the agent requested it")
+            self._attempt_kill(group, watch, "the agent requested it")
         return None
 
     def fence_result(self, group: str, now: Moment) -> Fenced | None:
@@ -290,22 +295,22 @@ class Guard:
     def enforce(self) -> None:
         """Run one iteration: first fence every group whose deadline has expired, and then poll the held services."""
         now = read_clocks()
-        for watch in self._watches.values():
+        for group, watch in self._watches.items():
             watch.state = rules.expire(watch.state, now)
             if watch.state.latched:
-                self._attempt_kill(watch, "the lease expired")
+                self._attempt_kill(group, watch, "the lease expired")
         for group, watch in self._watches.items():
             self._finish_fence(group, watch)
             if watch.fence is not None and watch.fence.is_over_budget:  # clients must not reach processes that cannot be killed
                 self._remove_addresses(group, watch)
-        for watch in self._watches.values():
+        for group, watch in self._watches.items():
             if rules.must_hold(watch.state, now) and not watch.state.latched:
-                self._poll_held_service(watch, now)
+                self._poll_held_service(group, watch, now)
         if now.raw_ns >= self._next_save_ns:  # a fence ends a pause without waiting for the disk, so that is saved here
             pauses = {name: watch.state.deadline for name, watch in self._watches.items() if watch.state.suspended and watch.state.deadline}
             self._next_save_ns = 0 if self._save_pauses(pauses) else now.raw_ns + NANOSECONDS
 
-    def _attempt_kill(self, watch: GuardedGroup, cause: str) -> None:
+    def _attempt_kill(self, group: str, watch: GuardedGroup, cause: str) -> None:
         """Make one attempt to kill the service's processes, if one is due."""
         now = read_clocks()
         fence = watch.fence or Fence(now, cause)
@@ -313,10 +318,10 @@ class Guard:
             return
         target = watch.state.target
         try:
-            pids = _kill_once(target)
+            pids = self._on_disk(group, _kill_once, target, may_be_late=True)
             completed_scans = 1
         except (OSError, MemoryError):
-            # /proc could not be read, for lack of memory, descriptors or permission. Nothing is proven, so try again.
+            # The directory stalls, or /proc could not be read for lack of memory, descriptors or permission. Nothing is proven yet.
             pids = ()
             completed_scans = 0
         is_over_budget = now.raw_ns - fence.began.raw_ns > target.fence_budget_s * NANOSECONDS
@@ -357,7 +362,7 @@ class Guard:
                 self._log(f"{group}: {problem}; the address will expire if the agent gave it a lifetime")
             watch.address_problem = problem
 
-    def _poll_held_service(self, watch: GuardedGroup, now: Moment) -> None:
+    def _poll_held_service(self, group: str, watch: GuardedGroup, now: Moment) -> None:
         """Fence a service that has no valid deadline if it is writable.
 
         A standby is never fenced here.
@@ -365,34 +370,30 @@ class Guard:
         if now.raw_ns < watch.next_poll_ns:
             return
         watch.next_poll_ns = (now.raw_ns // POLL_INTERVAL_NS + 1) * POLL_INTERVAL_NS  # aligned, so that one wake-up serves all groups
-        target = watch.state.target
-        if target.kind != TargetKind.POSTGRES:
-            self._poll_other_target(watch, now)
+        try:
+            state = self._on_disk(group, _forbidden_state, watch, may_be_late=True)
+        except BlockingIOError:
             return
-        if not is_in_production(target.data_dir):
-            return
-        if not is_postmaster_alive(target.data_dir, target.uid):
-            watch.next_poll_ns = now.raw_ns + SLOW_POLL_INTERVAL_NS
-            if now.raw_ns < watch.next_scan_ns:
-                return
-        watch.next_scan_ns = now.raw_ns + SCAN_INTERVAL_NS
-        writable = is_writable(target.data_dir, target.uid)
-        if writable:
+        if state:
             watch.state = rules.begin_fence(watch.state)
-            self._attempt_kill(watch, "it was writable without a valid lease")
-        elif writable is None:
-            watch.next_poll_ns = now.raw_ns + SLOW_POLL_INTERVAL_NS
+            self._attempt_kill(group, watch, f"it was {state} without a valid lease")
 
-    def _poll_other_target(self, watch: GuardedGroup, now: Moment) -> None:
-        """Fence a service other than Postgres that has no valid deadline, if it is active.
+    def _is_proven_not_writable(self, group: str) -> bool:
+        try:
+            return self._on_disk(group, _is_writable, self._watches[group].state.target) is False
+        except BlockingIOError:
+            return False
 
-        A service that is identified by its directory needs a scan of /proc, so it is polled less often.
-        """
-        if watch.state.target.kind in {TargetKind.FOLDER, TargetKind.NOTED}:
-            watch.next_poll_ns = now.raw_ns + SLOW_POLL_INTERVAL_NS
-        if is_active(watch.state.target):
-            watch.state = rules.begin_fence(watch.state)
-            self._attempt_kill(watch, "it was active without a valid lease")
+    def _on_disk(self, group: str, function: Callable[[A], T], argument: A, *, may_be_late: bool = False) -> T:
+        """Make a call that touches a group's directory. If that stalls and there are other groups to guard, raise BlockingIOError."""
+        if group not in self._threads:
+            if len(self._watches) == 1:
+                return function(argument)
+            try:
+                self._threads[group] = DiskThread()
+            except (RuntimeError, MemoryError):
+                return function(argument)
+        return self._threads[group].call(function, argument, may_be_late=may_be_late)
 
     def wait_ns(self, now: Moment) -> int:
         """Return the time until the next work is due, at most a second.
@@ -406,7 +407,7 @@ class Guard:
         for group, watch in self._watches.items():
             if watch.state.latched:
                 return f"{group} is being fenced"
-            if watch.state.deadline is not None and not watch.state.suspended and not _is_proven_not_writable(watch.state.target):
+            if watch.state.deadline is not None and not watch.state.suspended and not self._is_proven_not_writable(group):
                 return f"{group} may accept writes under the lease of epoch {watch.state.deadline.epoch}"
         return ""
 
@@ -469,8 +470,29 @@ def _kill_once(target: Target) -> tuple[int, ...]:
     return pids
 
 
-def _is_proven_not_writable(target: Target) -> bool:
-    return (is_writable(target.data_dir, target.uid) if target.kind == TargetKind.POSTGRES else is_active(target)) is False
+def _is_writable(target: Target) -> bool | None:
+    return is_writable(target.data_dir, target.uid) if target.kind == TargetKind.POSTGRES else is_active(target)
+
+
+def _forbidden_state(watch: GuardedGroup) -> str:
+    """Return "writable" or "active" if a held service must be fenced, and otherwise "". Scans of /proc postpone the next poll."""
+    target = watch.state.target
+    now_ns = read_clocks().raw_ns
+    if target.kind != TargetKind.POSTGRES:
+        if target.kind in {TargetKind.FOLDER, TargetKind.NOTED}:
+            watch.next_poll_ns = now_ns + SLOW_POLL_INTERVAL_NS
+        return "active" if is_active(target) else ""
+    if not is_in_production(target.data_dir):
+        return ""
+    if not is_postmaster_alive(target.data_dir, target.uid):
+        watch.next_poll_ns = now_ns + SLOW_POLL_INTERVAL_NS
+        if now_ns < watch.next_scan_ns:
+            return ""
+    watch.next_scan_ns = now_ns + SCAN_INTERVAL_NS
+    writable = is_writable(target.data_dir, target.uid)
+    if writable is None:
+        watch.next_poll_ns = now_ns + SLOW_POLL_INTERVAL_NS
+    return "writable" if writable else ""
 
 
 def _refused(refusal: Refusal) -> Refused:

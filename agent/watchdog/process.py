@@ -135,6 +135,14 @@ def is_alive(process: PidAndStartTime) -> bool:
         return False
 
 
+def is_runnable(pid: int) -> bool:
+    """Return whether a process or thread is using a CPU or waiting for one. A stopped, deadlocked or I/O-blocked one is not."""
+    try:
+        return _stat_fields(pid)[0] == b"R"
+    except (OSError, IndexError):
+        return False
+
+
 def is_killed_but_blocked(pid: int) -> bool:
     """Return whether the process has been killed, and its remaining threads sleep uninterruptibly in the kernel, as on a hung disk.
 
@@ -231,7 +239,11 @@ def _has_working_directory(cwd: str, process_filter: ProcessFilter) -> bool:
         return True
     if process_filter.device_inode is None or link_target == "/":  # most daemons run in /, and no guarded service does
         return False
-    device, inode = process_filter.device_inode
+    return is_same_directory(cwd, *process_filter.device_inode)
+
+
+def is_same_directory(cwd: str, device: int | None, inode: int) -> bool:
+    """Return whether a link in /proc leads to this inode. No other file system is accessed, because it may hang. Raises OSError."""
     if _cached_inode(cwd) not in (None, inode):
         return False
     try:

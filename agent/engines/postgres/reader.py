@@ -20,7 +20,7 @@ import psycopg
 from pydantic import SecretStr
 
 from actions.base import ActionError
-from actions.instance_process import Process, is_any_runnable, parent_of
+from actions.instance_process import Process, parent_of
 from actions.postgres.files import RECOVERY_SIGNAL
 from actions.postgres.instance import PostgresInstance, Upstream, stream_name
 from actions.postgres.offline import ControlState, is_shut_down, read_offline
@@ -36,6 +36,7 @@ from agent.toolkit.clock import Clock, SystemClock
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.text import size_text
 from agent.watchdog.evidence import require_no_hidden_postgres
+from agent.watchdog.process import is_runnable
 from agent.watchdog.process_access import NoProcessAccess
 from checks.base import RunLog
 from checks.network import INCONCLUSIVE, ProbeFailed, Progress, Reason
@@ -312,7 +313,7 @@ class PostgresReader:
 
     async def _is_busy(self, timeout_s: float) -> bool:
         with contextlib.suppress(DiskStalled):
-            return await self.server.call(lambda: is_any_runnable(self.server.pids()), timeout_s)
+            return await self.server.call(lambda: any(map(is_runnable, self.server.pids())), timeout_s)
         return False
 
     def _view_of(self, facts: PostgresFacts, files: ServerFiles, must_restart: str, disk_problem: str) -> ServiceView:

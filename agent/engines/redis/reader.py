@@ -20,7 +20,7 @@ from pathlib import Path
 from pydantic import SecretStr
 
 from actions.base import ActionError
-from actions.instance_process import Process, is_any_runnable, is_exiting
+from actions.instance_process import Process, is_exiting
 from actions.redis.aof_position import last_position, record_position
 from actions.redis.files import HistoryEntry, is_sealed, record_replica
 from actions.redis.instance import Address, RedisInstance
@@ -35,6 +35,7 @@ from agent.toolkit.clients.redis_client import load_redis
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.resolver import UnresolvedName, is_address
 from agent.toolkit.threads import in_thread
+from agent.watchdog.process import is_runnable
 from agent.watchdog.process_access import NoProcessAccess
 from checks.network import INCONCLUSIVE, LAST_KNOWN, ProbeFailed, Reason
 from checks.redis import client as redis_client
@@ -190,7 +191,7 @@ class RedisReader:
             return ServiceView(ServiceState.UNKNOWN, sentence=sentence)
         is_busy_reply = isinstance(error, Refused) and error.code == "BUSY"  # only after busy-reply-threshold, and only in a script
         if is_busy_reply or (self._responded_process == process and reason not in TRANSIENT_REASONS):
-            return ServiceView(ServiceState.HUNG, sentence=sentence, is_busy=is_busy_reply or is_any_runnable(process[:1]))
+            return ServiceView(ServiceState.HUNG, sentence=sentence, is_busy=is_busy_reply or is_runnable(process[0]))
         return ServiceView(ServiceState.STARTING, sentence=sentence, is_stopping=is_exiting(process[0]))
 
     async def _timeline_of(self, facts: RedisFacts) -> HistoryEntry | None:

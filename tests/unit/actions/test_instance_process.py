@@ -77,3 +77,15 @@ def test_last_lines_are_read_from_the_given_offset(tmp_path: Path) -> None:
     log.write_text("x" * 20_000 + "\none\n\n two \n")
     assert last_lines(log)[1:] == ["one", "two"]
     assert last_lines(log, log.stat().st_size - 6) == ["two"]
+
+
+def test_working_directory_of_another_service_is_not_touched(tmp_path, monkeypatch):
+    """Its file system may hang, and would then delay the fence of this service."""
+    (tmp_path / "other").mkdir()
+    stat = os.stat
+    touched = []
+    with subprocess.Popen(["/bin/cat"], stdin=subprocess.PIPE, cwd=tmp_path / "other") as other:
+        assert has_working_directory(other.pid, tmp_path / "other")
+        monkeypatch.setattr(os, "stat", lambda path, **options: touched.append(str(path)) or stat(path, **options))
+        assert not has_working_directory(other.pid, tmp_path)
+    assert f"/proc/{other.pid}/cwd" not in touched

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import struct
 import subprocess
+import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
@@ -535,3 +536,33 @@ def test_keepalives_are_withheld_while_a_fence_exceeds_its_budget(
         enforce_until(enforcer, lambda: objection_after(enforcer, TEN_SECONDS_NS, 0) == "fencing of g has exceeded fence_budget")
     enforce_until(enforcer, lambda: phase(enforcer) == "held")
     assert (objection_after(enforcer, TEN_SECONDS_NS, 0), enforcer.is_fencing()) == ("", False)
+
+
+def test_stalled_data_directory_delays_no_other_group_and_proves_nothing(enforcer, data_dir, tmp_path, start_process, monkeypatch):
+    stalled_dir = tmp_path / "stalled"
+    stalled_dir.mkdir()
+    release = threading.Event()
+    read_cached = evidence.read_cached
+
+    def read(path, size):
+        assert not path.startswith(str(stalled_dir)) or release.wait(WAIT_LIMIT_S)
+        return read_cached(path, size)
+
+    def is_fenced(directory):
+        enforcer.enforce()
+        return not service_pids(str(directory), UID)
+
+    monkeypatch.setattr(evidence, "read_cached", read)
+    enforcer.register(registration(stalled_dir, "stalled"))
+    enforcer.register(registration(data_dir))
+    assert isinstance(arm(enforcer, 0.01), Acknowledged)
+    start_process(data_dir)
+    eventually(lambda: is_fenced(data_dir) and phase(enforcer) == "held")
+    assert arm(enforcer, 60, group="stalled") == guard._refused(guard.Refusal.NOT_PROVEN)
+
+    start_process(stalled_dir)
+    enforcer.fence_now("stalled")
+    enforcer.enforce()
+    assert phase(enforcer, "stalled") == "fencing"
+    release.set()
+    eventually(lambda: is_fenced(stalled_dir) and phase(enforcer, "stalled") == "held")

@@ -50,6 +50,8 @@ class ReloadingFile(Generic[T]):
         self._fallback = fallback
         self._state: _State[T] | None = None
         self._warned_signature: FileSignature | None = None
+        self._was_used = False
+        """An error may be transient, but is retried only for a value that is in use."""
         self._refreshing = threading.Lock()
         _FILES[id(self)] = self
 
@@ -58,6 +60,7 @@ class ReloadingFile(Generic[T]):
 
         If `make` fails, the last good value is returned, or else the fallback. If there is neither, the error is raised.
         """
+        self._was_used = True
         state = self._state
         if state is None or threading.get_ident() not in _WATCHING_THREADS:
             state = self._read()
@@ -74,7 +77,8 @@ class ReloadingFile(Generic[T]):
     def _read(self) -> _State[T]:
         state = self._state
         signature = signature_of(self._files)
-        if state is None or state.signature != signature or state.error is not None:
+        if state is None or state.signature != signature or (state.error is not None and self._was_used):
+            self._was_used = False
             try:
                 state = _State(signature, self._make())
             except Exception as error:  # noqa: BLE001 - `get` raises or logs it

@@ -32,7 +32,7 @@ MEMBER = MemberView(
     *((EndpointView("dns", 4),), (PrimarySighting("pg3", 5, 0.5),)),
     *(("settings",), 6, Position(2, 8), 7, 8, (fault(Source.SERVER, "warning", "warning"),)),
     *("refusal", ("replica",), "stream", True, True, True, True, "restore", "gap"),
-    *(False, "error", "cause", 0, Inventory(("slot",)), LogicalSlots(("slot",)), True, 9, NodeEpochState(1, 2, ("pg1",)), "order"),
+    *(False, "error", "late", "cause", 0, Inventory(("slot",)), LogicalSlots(("slot",)), True, 9, NodeEpochState(1, 2, ("pg1",)), "order"),
     *(Divergence("diverged"), 1.5, Storage(10, 11), RebuildProgress("copy"), "0.3.0"),
     PreconditionReport(
         (Finding("vip_link", "pg1", "failed", "critical", member="pg1"),),
@@ -63,7 +63,7 @@ STORED = b"""
 "login_answers":[{"request":"other","failures":[{"purpose":"monitor login","sentence":"rejected","is_rejected":true}]}]},
 "addresses":["192.0.2.11"],"reads_recent_history":true,"is_stopping":true,"findings":[{"name":"warning","node":"","state":"failed",
 "severity":"critical","group":"","subject":"","sentence":"warning","consequence":"","remedy":"","since_wall_s":0.0,"member":"",
-"source":"server","is_pending":false}]}
+"source":"server","is_pending":false}],"lease_expiry":"late"}
 """
 
 

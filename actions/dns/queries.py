@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 
+import dns.asyncbackend
 import dns.asyncquery
 import dns.exception
 import dns.flags
 import dns.message
 import dns.name
 import dns.rcode
+import dns.rdata
 import dns.rdataclass
 import dns.rdatatype
 import dns.tsig
@@ -23,6 +25,10 @@ from agent.toolkit.waiting import gather_or_cancel
 QUERY_TIMEOUT_S = 3.0
 MAX_CONNECTIONS = 8
 """To one server at a time. PowerDNS accepts 20 by default."""
+
+# dnspython would import these at their first use, on the event loop.
+dns.asyncbackend.get_backend("asyncio")
+dns.rdata.load_all_types(disable_dynamic_load=False)
 
 
 class KeyRejected(ActionError):

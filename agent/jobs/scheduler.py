@@ -8,6 +8,8 @@ from __future__ import annotations
 import contextlib
 from dataclasses import dataclass
 
+import cronsim  # noqa: F401 - here, off the event loop, because validation does not load it for a default schedule
+
 from agent.jobs.contract import JobRefused
 from agent.jobs.control import JobControl, log_job_end
 from agent.jobs.host import Host

@@ -15,7 +15,7 @@ from agent.decision.lease import LeaseState
 from agent.decision.replication.durability import SYNC_WAIT_REPORT_DELAY_S, SyncWait, write_refusal
 from agent.decision.view import BLOCKED_COMMIT_S, MemberView, RefusalCause, ServiceState, View
 from agent.decision.wording import state_text
-from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.instant import Instant, has_passed, observer_elapsed_s
 
 REPORT_DELAYS_S: Mapping[str, float] = {
     RefusalCause.WAL_STALLED: BLOCKED_COMMIT_S,
@@ -149,6 +149,9 @@ def _observe_local(view: View, wait: SyncWait | None, now: Instant) -> WriteObse
         return WriteObservation(view.node, now, service.sentence or "the service has not been checked yet", accepts_writes=None)
     if service.state is not ServiceState.PRIMARY:
         return WriteObservation(view.node, now, state_text(view.group.engine, service), service.since, accepts_writes=False)
+    deadline = None if view.held_lease is None else view.held_lease.deadline
+    if deadline is not None and has_passed(deadline, now) and not has_passed(deadline, service.polled_at or now):
+        return WriteObservation(view.node, now, "its lease has run out since the last poll", accepts_writes=None)
     return _from_primary(view.node, service.polled_at or now, *write_refusal(service, wait))
 
 

@@ -24,7 +24,7 @@ FileSignature = tuple[tuple[int, ...] | None, ...]
 WATCH_INTERVAL_S = 0.5
 
 _FILES: weakref.WeakValueDictionary[int, ReloadingFile[Any]] = weakref.WeakValueDictionary()
-_WATCHING_THREADS: set[int] = set()
+_WATCHERS: set[object] = set()
 
 log = logging.getLogger(__name__)
 
@@ -56,13 +56,13 @@ class ReloadingFile(Generic[T]):
         _FILES[id(self)] = self
 
     def get(self) -> T:
-        """Return the value built from the files. It reads them if they have changed, except on an event loop that runs `watch_files`.
+        """Return the value built from the files. It reads them if they have changed, unless `watch_files` is doing that.
 
         If `make` fails, the last good value is returned, or else the fallback. If there is neither, the error is raised.
         """
         self._was_used = True
         state = self._state
-        if state is None or threading.get_ident() not in _WATCHING_THREADS:
+        if state is None or not _WATCHERS:
             state = self._read()
         value = self._fallback if state.value is None else state.value
         if value is None:
@@ -94,20 +94,20 @@ class ReloadingFile(Generic[T]):
 
 
 async def watch_files() -> None:
-    """Keep every ReloadingFile current in the background, so that `get` makes no file call on this event loop."""
+    """Keep every ReloadingFile current in the background, so that `get` waits for no disk after its first call."""
 
     def refresh_all() -> None:
         for reference in _FILES.valuerefs():
             if (file := reference()) is not None:
                 file.refresh()
 
-    _WATCHING_THREADS.add(threading.get_ident())
+    _WATCHERS.add(refresh_all)
     try:
         while True:
             in_thread(refresh_all)  # not awaited, so that one hung file does not keep the others outdated
             await asyncio.sleep(WATCH_INTERVAL_S)
     finally:
-        _WATCHING_THREADS.discard(threading.get_ident())
+        _WATCHERS.discard(refresh_all)
 
 
 def signature_of(files: Sequence[Path]) -> FileSignature:

@@ -80,7 +80,7 @@ class MaintenanceFacts:
 # Every snapshot is as old as the oldest open transaction, so among equals that is the holder. A running VACUUM holds back no other.
 MAINTENANCE_SQL = f"""
 SELECT json_build_object(
-  'archive_fails', current_setting('archive_mode') <> 'off' AND EXISTS (
+  'archive_fails', current_setting('archive_mode') IN ('always', CASE WHEN pg_is_in_recovery() THEN '' ELSE 'on' END) AND EXISTS (
     SELECT FROM pg_stat_archiver WHERE last_failed_time > coalesce(last_archived_time, '-infinity')),
   'archive_waits_s', CASE WHEN current_setting('archive_mode') = 'off' OR pg_is_in_recovery() THEN 0 ELSE (
     SELECT coalesce(max(extract(epoch FROM clock_timestamp() - modification)), 0)

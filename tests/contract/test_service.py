@@ -22,7 +22,7 @@ from agent.engines.redis.adapter import RedisAdapter
 from agent.engines.service.adapter import ServiceAdapter, target_of
 from agent.engines.service.container import container_of
 from agent.toolkit.clock import SystemClock
-from agent.watchdog.targets import kill_target
+from agent.watchdog.targets import kill_target, pids_of
 from tests.guards import GUARD
 from tests.plugins.left_out import require_part
 from tests.polling import eventually_async
@@ -146,7 +146,7 @@ async def test_clean_stop_returns_the_final_position(service: Service) -> None:
     await service.start(GUARD)
     await service.promote(None, (), GUARD)
     if isinstance(service, ServiceAdapter) and service._container is not None:
-        await eventually_async(lambda: len(service._pids()) == 2, what="the shell's signal trap is set")
+        await eventually_async(lambda: len(pids_of(service.target)) == 2, what="the shell's signal trap is set")
     assert await service.stop(GUARD) is not None
     assert await read_state(service) is ServiceState.DOWN
 

@@ -234,10 +234,11 @@ class PostgresReader:
             return self._blocked_view(KILLED_BUT_BLOCKED)
         if processes.oldest_s is not None:
             return await self._leftover_view(processes.oldest_s, timeout_s)
+        was_primary = self._last_primary_position is not None
         try:
-            files = await self._read_files(timeout_s, is_stopped=True)
+            files = await self._read_files(0.0 if was_primary else timeout_s, is_stopped=True)
         except DiskStalled:
-            if self._last_primary_position is None or await self.server.call(partial(is_shut_down, self._data_dir), timeout_s):
+            if not was_primary or await self.server.call(partial(is_shut_down, self._data_dir), timeout_s):
                 raise  # no failover waits for a standby, and a switchover needs the final position
             return self._blocked_view(FILES_BLOCKED)
         control = files.control

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import shutil
-from collections.abc import Iterator
+from collections.abc import AsyncIterator, Iterator
 from dataclasses import dataclass
 from functools import lru_cache
 from pathlib import Path
@@ -18,11 +19,13 @@ from agent.preconditions.definition import Context, Observation, Scope, failed, 
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.reloading_files import signature_of
 from agent.toolkit.text import size_text
+from agent.toolkit.threads import in_thread
 
 MIN_FREE_BYTES = 16 << 20
 """The journal, the decision records and the history of checks grow to about 10 MiB."""
 PROBE_BYTES = 8192
 """More than a file system stores inside an inode."""
+FILE_TIMEOUT_S = 8.0
 _EFFECTS = {
     Need.START: (Severity.CRITICAL, "its agent uses the previous contents, and would not start again"),
     Need.API: (Severity.CRITICAL, "its API refuses all connections after a start of its agent, also from load balancers and other agents"),
@@ -113,16 +116,27 @@ def configuration_loaded(context: Context) -> Iterator[Observation]:
     every_s=10.0,
     confirm_s=8.0,
 )
-def files_in_effect(context: Context) -> Iterator[Observation]:
+async def files_in_effect(context: Context) -> AsyncIterator[Observation]:
     """The agent can load its tokens, peer key, passwords and TLS files as they are on disk."""
     usable = context.memory.setdefault("usable", {})
-    for file in context.once(_start_files):
+
+    def problem_of(file: StartFile) -> str:
         signature = signature_of(file.paths)
         if usable.get(file.key) != signature and (problem := file.problem()):
+            return problem
+        usable[file.key] = signature
+        return ""
+
+    for file in await context.once_in_thread(_start_files):
+        try:
+            problem = await asyncio.wait_for(in_thread(problem_of, file), FILE_TIMEOUT_S)
+        except TimeoutError:
+            yield failed(file.key, f"{context.node} cannot use {file.key} (its file system does not respond)")
+            return
+        if problem:
             severity, consequence = _EFFECTS[file.need]
             yield failed(file.key, f"{context.node} cannot use {file.key} ({problem})", severity=severity, consequence=consequence)
         else:
-            usable[file.key] = signature
             yield passed(file.key)
 
 

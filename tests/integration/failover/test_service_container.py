@@ -88,7 +88,7 @@ async def test_container_is_stopped_by_its_signal_or_killed_after_the_timeout(do
     await service.promote(None, (), GUARD)
     assert (await read(service)).state is ServiceState.PRIMARY
     assert (service.guarded_as, state_of(docker)) == (TargetKind.CGROUP, "running 0")
-    await eventually_async(lambda: len(service._pids()) == 2, what="its trap is set")
+    await eventually_async(lambda: len(pids_of(service.target)) == 2, what="its trap is set")
     assert await service.stop(GUARD) == FIXED_POSITION
     assert state_of(docker) == "exited 0"
     docker.create("job", IGNORES_TERM)

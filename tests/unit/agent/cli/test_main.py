@@ -160,7 +160,7 @@ def test_closed_output_pipe_prints_no_traceback(argv: list[str]) -> None:
 
 @pytest.mark.extended
 def test_command_table_matches_the_command_modules() -> None:
-    files = [path.stem for path in Path(main.__file__).parent.glob("*.py") if "\napp = typer.Typer(" in path.read_text(encoding="utf-8")]
+    files = [path.stem for path in Path(main.__file__).parent.rglob("*.py") if "\napp = typer.Typer(" in path.read_text(encoding="utf-8")]
     assert {command.module for command in COMMANDS} == set(files)
     summaries = {name: command.get_short_help_str(limit=200) for name, command in main.full_command_group().commands.items()}
     assert {command.name: command.summary for command in COMMANDS} == summaries

@@ -78,3 +78,15 @@ async def test_watched_file_is_read_off_the_loop_while_another_one_hangs(tmp_pat
     assert token.get() == ("renewed", False)
     release.set()
     await cancel_and_wait(watching)
+
+
+async def test_thread_gets_the_last_value_of_a_watched_file_that_hangs(tmp_path, monkeypatch):
+    password = ReloadingFile((tmp_path,), lambda: "hunter2")
+    password.get()
+    release = threading.Event()
+    monkeypatch.setattr(password, "_read", lambda: release.wait(WAIT_LIMIT_S))
+    watching = asyncio.create_task(watch_files())
+    await eventually_async(password._refreshing.locked)
+    assert await asyncio.to_thread(password.get) == "hunter2"
+    release.set()
+    await cancel_and_wait(watching)

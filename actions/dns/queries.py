@@ -28,7 +28,8 @@ MAX_CONNECTIONS = 8
 
 # dnspython would import these at their first use, on the event loop.
 dns.asyncbackend.get_backend("asyncio")
-dns.rdata.load_all_types(disable_dynamic_load=False)
+for _type in ("A", "AAAA", "CNAME", "NS", "SOA", "TXT"):
+    dns.rdata.get_rdata_class(dns.rdataclass.IN, dns.rdatatype.from_text(_type))  # type: ignore[no-untyped-call]
 
 
 class KeyRejected(ActionError):

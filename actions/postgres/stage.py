@@ -38,6 +38,7 @@ from agent.toolkit.polling import Polling
 from agent.toolkit.text import format_lsn, size_text
 from agent.toolkit.threads import in_thread
 from agent.toolkit.waiting import cancel_and_wait
+from agent.watchdog.process import is_alive
 
 T = TypeVar("T")
 
@@ -383,8 +384,8 @@ class Stage:
     async def _start(self, settings: Mapping[str, str]) -> Callable[[], bool]:
         """Start the server unless it is running. Return a function that reports whether it is still running."""
         data_dir = self.instance.data_dir
-        if await in_thread(current_postmaster, data_dir) is not None:
-            return lambda: current_postmaster(data_dir) is not None
+        if (postmaster := await in_thread(current_postmaster, data_dir)) is not None:
+            return lambda: is_alive(postmaster)
         await self.close()
         await in_thread(remove_stale_locks, data_dir, self.directory, PORT)
         options = (f"--{name}={value}" for name, value in {**settings, "config_file": self.instance.config_file}.items())

@@ -72,9 +72,13 @@ class InstanceAction(abc.ABC, Generic[ResultT]):
 
     async def _kill(self, budget_s: float) -> None:
         """Kill the instance and verify that no process is left. Raises ActionError if any remains after `budget_s`."""
-        await in_thread(self._kill_processes, budget_s)
+
+        def kill_and_look() -> tuple[int, ...]:
+            self._kill_processes(budget_s)
+            return self._remaining()
+
         try:
-            remaining = await in_thread(self._remaining)
+            remaining = await in_thread(kill_and_look)
         except NoProcessAccess:
             await asyncio.sleep(budget_s)  # as for a process that survives, because a failed fence is retried at once
             raise

@@ -56,7 +56,8 @@ async def run(
     The password of `login` is passed in the environment. `output` receives the end of the program's output, so that the caller has it even
     after a cancellation.
     """
-    command = (str(await in_thread(find_program, instance, program)), *arguments)
+    path = await in_thread(find_program, instance, program) if instance.bin_dir is None else instance.bin_dir / program
+    command = (str(path), *arguments)
     return await run_as_owner(instance, command, timeout_s, {**program_environment(login), **extra_environment}, output)
 
 
@@ -68,10 +69,10 @@ async def run_as_owner(
     output: Tail | None = None,
 ) -> ProgramResult:
     """Run any command to completion as the server's user. Raises like `run`."""
-    environment = await in_thread(_owners_environment, instance.os_user, environment or program_environment(None))
+    given = environment or program_environment(None)
+    variables, privileges = await in_thread(lambda: (_owners_environment(instance.os_user, given), _privileges(instance.os_user)))
     output = output or Tail(OUTPUT_LIMIT_BYTES)
-    privileges = await in_thread(_privileges, instance.os_user)
-    result = await run_command(command[0], command, environment, timeout_s, output, umask=0o077, **privileges)
+    result = await run_command(command[0], command, variables, timeout_s, output, umask=0o077, **privileges)
     return ProgramResult(result.code, output.text)
 
 

@@ -24,7 +24,7 @@ from agent.watchdog.evidence import DbState, control_state
 
 CONTROLDATA_TIMEOUT_S = 10.0
 MAX_CACHED_OUTPUTS = 16
-_OUTPUTS: dict[tuple[Path | None, Path, bytes], str] = {}
+_OUTPUTS: dict[tuple[Path | None, bytes], str] = {}
 """What pg_controldata printed for a content of pg_control, so that the polls of a stopped server run no program."""
 WAL_SETTINGS = ("wal_level", "wal_log_hints", "track_commit_timestamp")
 
@@ -74,20 +74,32 @@ class OfflineFacts:
 
 async def read_offline(instance: PostgresInstance) -> OfflineFacts:
     """Read the control data of an instance whose server is down. Raises ActionError."""
-    data_dir = instance.data_dir
-    if (content := await in_thread(_control_file, data_dir)) is None:
+    found = await in_thread(known_offline, instance)
+    return found if isinstance(found, OfflineFacts) else await run_controldata(instance, found)
+
+
+def known_offline(instance: PostgresInstance) -> OfflineFacts | bytes:
+    """Return the control data if that needs no program, and otherwise the content of pg_control. Blocks, and raises ActionError."""
+    if (content := _control_file(instance.data_dir)) is None:
         return OfflineFacts(ControlState.ABSENT)
-    key = (instance.bin_dir, data_dir, content)
-    if (output := _OUTPUTS.get(key)) is None:
-        result = await run(instance, "pg_controldata", "-D", str(data_dir), timeout_s=CONTROLDATA_TIMEOUT_S)
-        if result.code != 0:
-            raise ActionError(f"pg_controldata failed: {result.error_line}")
-        output = result.output
+    output = _OUTPUTS.get((instance.bin_dir, content))
+    return content if output is None else parse_controldata(output, instance.data_dir)
+
+
+async def run_controldata(instance: PostgresInstance, content: bytes) -> OfflineFacts:
+    """Return the control data, and keep it for `known_offline` unless pg_control no longer has this content. Raises ActionError."""
+    result = await run(instance, "pg_controldata", "-D", str(instance.data_dir), timeout_s=CONTROLDATA_TIMEOUT_S)
+    if result.code != 0:
+        raise ActionError(f"pg_controldata failed: {result.error_line}")
+
+    def keep_and_parse() -> OfflineFacts:
         if len(_OUTPUTS) >= MAX_CACHED_OUTPUTS:
             _OUTPUTS.clear()
-        if content and content == await in_thread(_control_file, data_dir):
-            _OUTPUTS[key] = output
-    return await in_thread(parse_controldata, output, data_dir)
+        if content and content == _control_file(instance.data_dir):
+            _OUTPUTS[instance.bin_dir, content] = result.output
+        return parse_controldata(result.output, instance.data_dir)
+
+    return await in_thread(keep_and_parse)
 
 
 def _control_file(data_dir: Path) -> bytes | None:

@@ -96,6 +96,7 @@ class GroupLoop:
         self._reading_lock = asyncio.Lock()
         self._reading_count = 0
         self._service_lock = asyncio.Lock()
+        self._is_poll_due = False
         self._watch = watch or ProcessWatch()
         self._watched_processes: set[tuple[int, int | None]] = set()
         self._stopping = False
@@ -490,6 +491,7 @@ class GroupLoop:
         if service is None:
             return
         async with self._service_lock:
+            self._is_poll_due = False
             if isinstance(service, SupportsReplicaNames):
                 service.set_replica_names(self._runtime_state.replication_names, self._runtime_state.trusted_record)
             started_at = self._clock.now()
@@ -553,7 +555,10 @@ class GroupLoop:
         self.poll_service_now()
 
     def poll_service_now(self) -> None:
-        """Poll the service immediately, in a separate task."""
+        """Poll the service immediately, in a separate task. Processes that exit together cause one poll."""
+        if self._is_poll_due:
+            return
+        self._is_poll_due = True
         self._tasks.append(asyncio.create_task(self.refresh_service(), name="read after death"))
         self._tasks = [task for task in self._tasks if not task.done() or task.get_name() != "read after death"]
 

@@ -68,7 +68,16 @@ def service_pids(data_dir: str, uid: int, main_process: PidAndStartTime | None =
 
 def hidden_pids(programs: tuple[str, ...]) -> dict[int, int]:
     """Return the pid and the parent of each hidden process of these programs, except those in other containers. Raises OSError."""
-    return {pid: _parent(pid) for pid in _all_pids() if _runs_one_of(pid, programs) and is_hidden(pid)}
+    return {pid: _parent(pid) for pid in _all_pids() if _is_denied(pid) and _runs_one_of(pid, programs) and is_hidden(pid)}
+
+
+def _is_denied(pid: int) -> bool:
+    """Rule most processes out with one system call, because a fence waits for this scan."""
+    try:
+        os.readlink(f"/proc/{pid}/cwd")
+    except OSError as error:
+        return not isinstance(error, FileNotFoundError | ProcessLookupError)
+    return False
 
 
 def _runs_one_of(pid: int, programs: tuple[str, ...]) -> bool:

@@ -13,7 +13,7 @@ from actions.base import ActionError
 from actions.instance_process import Process, has_working_directory, identify_process
 from actions.postgres.files import AUTO_CONF, RECOVERY_SIGNAL, is_sealed, reachable_timeline, read_history
 from actions.postgres.instance import PostgresInstance
-from actions.postgres.offline import OfflineFacts, read_offline
+from actions.postgres.offline import OfflineFacts, known_offline, run_controldata
 from actions.postgres.process import is_stopping, was_started_by_agent
 from actions.postgres.server_log import exit_cause
 from actions.postgres.settings import configured_target
@@ -49,12 +49,7 @@ async def read_files(
     instance: PostgresInstance, volumes: Iterable[Path], facts: PostgresFacts | None, previous: ServerFiles | None, *, is_stopped: bool
 ) -> ServerFiles:
     """Read the files, and the free space in `volumes`. `facts` are the server's response. The caller enforces the deadline."""
-    try:
-        control = await read_offline(instance) if is_stopped else None
-    except ActionError as error:
-        files = replace(await in_thread(_read, instance, volumes, None, None), error=str(error))
-    else:
-        files = await in_thread(_read, instance, volumes, facts, control)
+    files = await (_read_stopped(instance, volumes, previous) if is_stopped else in_thread(_read, instance, volumes, facts, None))
     if files.restore_files is None:
         return files
     if previous is not None and previous.restore_files == files.restore_files:
@@ -63,6 +58,24 @@ async def read_files(
         return replace(files, restore_target=await configured_target(instance))
     except (ActionError, FileNotFoundError):  # the restore is still copying files, or the server cannot start anyway
         return replace(files, restore_files=None)
+
+
+async def _read_stopped(instance: PostgresInstance, volumes: Iterable[Path], previous: ServerFiles | None) -> ServerFiles:
+    """A failover waits for several of these polls, so each takes a single call in a thread unless pg_control has changed."""
+
+    def read_with(control: OfflineFacts) -> ServerFiles:
+        error = previous.error if previous is not None and previous.control == control else exit_cause(instance)
+        return replace(_read(instance, volumes, None, control), error=error)
+
+    def read_if_known() -> ServerFiles | bytes:
+        found = known_offline(instance)
+        return found if isinstance(found, bytes) else read_with(found)
+
+    try:
+        found = await in_thread(read_if_known)
+        return await in_thread(read_with, await run_controldata(instance, found)) if isinstance(found, bytes) else found
+    except ActionError as error:
+        return replace(await in_thread(_read, instance, volumes, None, None), error=str(error))
 
 
 def _read(instance: PostgresInstance, volumes: Iterable[Path], facts: PostgresFacts | None, control: OfflineFacts | None) -> ServerFiles:
@@ -81,7 +94,6 @@ def _read(instance: PostgresInstance, volumes: Iterable[Path], facts: PostgresFa
         history=tuple(Branch(parent, lsn) for parent, lsn in read_history(data_dir, timeline)) if timeline else (),
         restore_files=None if is_primary else _restore_files(instance, postmaster),
         control=control,
-        error="" if control is None else exit_cause(instance),
     )
 
 

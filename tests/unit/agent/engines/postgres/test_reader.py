@@ -87,7 +87,7 @@ class FakeServer:
     async def minimum_settings(self) -> dict[str, int]:
         return {"max_connections": 100, "max_wal_senders": 10}
 
-    async def read_offline(self, _instance):
+    def known_offline(self, _instance):
         self.offline_reads += 1
         if isinstance(self.offline, ActionError):
             raise self.offline
@@ -126,7 +126,7 @@ def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeServ
     monkeypatch.setattr(postgres_reader, "read_integer_settings", read_integer_settings)
     monkeypatch.setattr(local_server, "oldest_age_s", lambda _: fake_server.oldest_process_age_s)
     monkeypatch.setattr(local_server, "MIN_DISK_TIMEOUT_S", WAIT_LIMIT_S)
-    monkeypatch.setattr(server_files, "read_offline", fake_server.read_offline)
+    monkeypatch.setattr(server_files, "known_offline", fake_server.known_offline)
     monkeypatch.setattr(server_files, "read_history", lambda _, timeline: ((timeline - 1, 90),))
     monkeypatch.setattr(server_files, "reachable_timeline", lambda _, timeline, _lsn: max(timeline, fake_server.newest_timeline))
     monkeypatch.setattr(postgres_reader, "was_started_by_agent", lambda *_: fake_server.is_started_by_agent)

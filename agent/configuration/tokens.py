@@ -102,6 +102,9 @@ class TokenFile:
         self._file = ReloadingFile((path,), partial(load_tokens, path), Tokens(()))
         self._file.get()
 
+    async def catch_up(self) -> None:
+        await self._file.catch_up()
+
     @property
     def is_loaded(self) -> bool:
         """Whether the file is usable, or has been."""

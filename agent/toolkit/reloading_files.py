@@ -7,6 +7,7 @@ is logged. A file's contents must never appear in a message.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import threading
 import weakref
@@ -85,6 +86,11 @@ class ReloadingFile(Generic[T]):
                 state = _State(signature, None if state is None else state.value, error)
             self._state = state
         return state
+
+    async def catch_up(self) -> None:
+        """Read the files now if they have changed, unless their disk is too slow."""
+        with contextlib.suppress(OSError):  # which includes the timeout
+            await asyncio.wait_for(in_thread(self._read), WATCH_INTERVAL_S)
 
     def refresh(self) -> None:
         """Read the files if they have changed, unless an earlier refresh is still waiting for their disk. Blocks."""

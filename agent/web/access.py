@@ -19,6 +19,7 @@ from __future__ import annotations
 
 import base64
 import binascii
+import contextlib
 import ipaddress
 import os
 from dataclasses import dataclass
@@ -66,6 +67,10 @@ class Access:
             return "a peer"
         if level is AccessLevel.HEARTBEAT:
             return "a scheduled job"
+        if self.tokens is not None:
+            with contextlib.suppress(web.HTTPUnauthorized, web.HTTPForbidden):
+                return await self._authorize_client(request, level)
+            await self.tokens.catch_up()  # the token may have just been added
         return await self._authorize_client(request, level)
 
     async def _authorize_client(self, request: web.Request, level: AccessLevel) -> str:

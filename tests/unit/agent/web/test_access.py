@@ -6,7 +6,8 @@ from collections.abc import Mapping
 
 import pytest
 
-from agent.configuration.tokens import Bearer, Role, Tokens
+from agent.configuration.tokens import Bearer, Role, TokenFile, Tokens
+from agent.toolkit.reloading_files import ReloadingFile
 from agent.web import access
 from agent.web.access import Access
 from tests.unit.agent.web.fake_agent import FakeAgent, HttpResponse, http_request, serving
@@ -19,13 +20,18 @@ PROXIED = {"X-Forwarded-For": "192.0.2.9"}
 DNS_REBINDING = {"Host": "evil.example"}
 
 
-def tokens() -> Tokens:
+class FixedTokenFile(TokenFile):
+    def __init__(self, *entries):
+        self._file = ReloadingFile((), lambda: Tokens(entries))
+
+
+def tokens() -> TokenFile:
     import hashlib  # noqa: PLC0415 - only used here
 
     def entry(token: str, name: str, role: Role) -> tuple[bytes, Bearer]:
         return hashlib.sha256(token.encode()).digest(), Bearer(name, frozenset({role}))
 
-    return Tokens((entry(READER, "grafana", Role.READ), entry(OPERATOR, "anna", Role.OPERATOR), entry(SENDER, "am", Role.ALERTS)))
+    return FixedTokenFile(entry(READER, "grafana", Role.READ), entry(OPERATOR, "anna", Role.OPERATOR), entry(SENDER, "am", Role.ALERTS))
 
 
 def bearer(token: str) -> dict[str, str]:

@@ -25,6 +25,11 @@ def all_preconditions(subjects: Collection[str] = OPTIONAL_SUBJECTS) -> tuple[Pr
     return tuple(entry for subject, name in _modules() if subject in subjects or not subject for entry in _preconditions_in(name))
 
 
+def by_result_name(subjects: Collection[str] = OPTIONAL_SUBJECTS) -> Mapping[str, Precondition]:
+    """Return the definition behind each name that users see."""
+    return {result.name: entry.for_name(result.name) for entry in all_preconditions(subjects) for result in entry.result_names}
+
+
 def _modules() -> Iterator[tuple[str, str]]:
     """Yield the optional subject, or an empty string, and the name of each module."""
     for module in pkgutil.iter_modules(definitions.__path__):

@@ -8,7 +8,7 @@ loop, where it must neither block nor import. An ordinary one runs in a thread.
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar, cast
@@ -134,6 +134,11 @@ class Observation:
     node: str = ""
     """The node that it concerns, if `doctor` runs the test for all of them."""
     is_testable: bool = True
+    name: str = ""
+
+    def named(self, name: str) -> Observation:
+        """Report it under one of the definition's `names`."""
+        return replace(self, name=name)
 
 
 def passed(subject: str = "") -> Observation:
@@ -167,6 +172,19 @@ def failed(
 
 Test = Callable[[Context], AsyncIterator[Observation] | Iterator[Observation]]
 MemberTest = Callable[[Context, str], Awaitable[tuple[LoginFailure, ...]]]
+
+
+@dataclass(frozen=True, slots=True)
+class ResultName:
+    """One of several names under which a test reports. A field that is None has the value of the definition."""
+
+    name: str
+    description: str
+    """What must be true, for the manual."""
+    applies: Callable[[Context], object] = lambda _: True
+    """Whether it has a result in this run."""
+    severity: Severity | None = None
+    topic: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -205,10 +223,27 @@ class Precondition:
     """A test with a longer interval than the default is not repeated more often while it fails, which protects a rate limit."""
     confirm_s: float = 10.0
     """How long a failure must last before it counts. Meanwhile the test is repeated more often."""
+    names: tuple[ResultName, ...] = ()
+    """The names of its results, in place of the function's. One that applies and has no observation has passed.
+
+    An observation that is not `named` has the first that applies, except that `unknown` without a subject has all of them.
+    """
 
     @property
     def name(self) -> str:
         return self.test.__name__
+
+    @property
+    def result_names(self) -> tuple[ResultName, ...]:
+        return self.names or (ResultName(self.name, self.description),)
+
+    def for_name(self, name: str) -> Precondition:
+        """Return the definition with only this one of its `names`, and with that name's severity and topic."""
+        for entry in self.names:
+            if entry.name == name:
+                topic = self.topic if entry.topic is None else entry.topic
+                return replace(self, names=(entry,), severity=entry.severity or self.severity, topic=topic)
+        return self
 
     @property
     def description(self) -> str:

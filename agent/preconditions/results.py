@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
 from agent.decision.findings import MAX_PUBLISHED, Finding, FindingState
@@ -20,7 +20,8 @@ class ResultTracker:
         self.results: tuple[Finding, ...] = ()
         self.is_confirming = False
         """Whether a failure is younger than `confirm_s`."""
-        self._failing_since: dict[str, tuple[Instant, float]] = {}
+        self._failing_since: dict[str, dict[str, tuple[Instant, float]]] = {}
+        """By name and subject."""
 
     def clear(self) -> None:
         self.results = ()
@@ -29,23 +30,38 @@ class ResultTracker:
 
     def record(self, observations: Sequence[Observation], now: Instant, wall_s: float, *, counts_at_once: bool = False) -> None:
         """Replace the results with those of a new run. A run that could not test a subject does not interrupt its failure."""
+        names = [entry.name for entry in self.precondition.result_names if entry.applies(self.context)]
+        by_name: dict[str, list[Observation]] = {name: [] for name in names}
+        for observation in observations:
+            concerns_all = observation.state is FindingState.UNKNOWN and not observation.subject
+            default_names = names if concerns_all else names[:1]
+            for name in [observation.name] if observation.name else default_names:
+                by_name.setdefault(name, []).append(observation)
+        self._failing_since = {name: self._failing_since.get(name, {}) for name in by_name}
+        self.is_confirming = False
+        self.results = tuple(
+            result for name, found in by_name.items() for result in self._results(name, found, now, wall_s, counts_at_once=counts_at_once)
+        )
+
+    def _results(
+        self, name: str, observations: Sequence[Observation], now: Instant, wall_s: float, *, counts_at_once: bool
+    ) -> Iterator[Finding]:
         latest = {observation.subject: observation for observation in observations or (passed(),)}
         has_not_run = "" in latest and latest[""].state is FindingState.UNKNOWN
-        self._failing_since = {
+        self._failing_since[name] = {
             subject: since
-            for subject, since in self._failing_since.items()
+            for subject, since in self._failing_since[name].items()
             if (latest[subject].state is not FindingState.PASSED if subject in latest else has_not_run)
         }
-        previous = {result.subject: result for result in self.results}
-        unresolved = {result.subject for result in self.results if result.degrades or result.is_pending}
-        self.is_confirming = False
-        results = []
+        previous = {result.subject: result for result in self.results if result.name == name}
+        unresolved = {result.subject for result in previous.values() if result.degrades or result.is_pending}
+        severity = self.precondition.for_name(name).severity
         for subject, observation in latest.items():
             result = Finding(
-                self.precondition.name,
+                name,
                 observation.node or self.context.node,
                 observation.state.value,
-                (observation.severity or self.precondition.severity).value,
+                (observation.severity or severity).value,
                 observation.group or self.context.group_name,
                 subject,
                 observation.sentence,
@@ -53,7 +69,7 @@ class ResultTracker:
             )
             last = previous.get(subject)
             if observation.state is FindingState.FAILED:
-                since, since_wall_s = self._failing_since.setdefault(subject, (now, wall_s))
+                since, since_wall_s = self._failing_since[name].setdefault(subject, (now, wall_s))
                 is_young = observer_elapsed_s(since, now) < self.precondition.confirm_s
                 self.is_confirming = self.is_confirming or is_young
                 has_counted = last is not None and last.state in (FindingState.FAILED, FindingState.ACCEPTED)
@@ -66,8 +82,7 @@ class ResultTracker:
                 result = replace(result, is_pending=bool(unresolved & {subject, ""} if subject else unresolved))
             if last is not None and (last.state, last.is_pending) == (result.state, result.is_pending):
                 result = replace(result, since_wall_s=last.since_wall_s)
-            results.append(result)
-        self.results = tuple(results)
+            yield result
 
     def _as_failure(self, result: Finding, observation: Observation) -> Finding:
         definition = self.precondition

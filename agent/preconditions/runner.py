@@ -133,9 +133,9 @@ class PreconditionRunner:
             self._publish()
 
     def _log_changes(self, before: tuple[Finding, ...], after: tuple[Finding, ...]) -> None:
-        was_failing = {result.subject for result in before if result.state == FindingState.FAILED}
+        was_failing = {(result.name, result.subject) for result in before if result.state == FindingState.FAILED}
         for result in after:
-            if result.severity == Severity.INFO or (result.state == FindingState.FAILED) == (result.subject in was_failing):
+            if result.severity == Severity.INFO or (result.state == FindingState.FAILED) == ((result.name, result.subject) in was_failing):
                 continue
             subject = f" for {result.subject}" if result.subject else ""
             sentence = result.line if result.state == FindingState.FAILED else f"{result.name}{subject} is now {result.state}"

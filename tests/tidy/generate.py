@@ -28,7 +28,7 @@ from agent.cli.main import full_command_group
 from agent.configuration.model import FollowsLeaderEntry
 from agent.configuration.schema import field_docstrings, schema
 from agent.decision.severity import Severity
-from agent.preconditions.catalogue import all_preconditions
+from agent.preconditions.catalogue import by_result_name
 from agent.preconditions.definition import Precondition
 from agent.reporting.metric_table import TABLE as METRICS
 from checks.base import AnyCheck, Level
@@ -104,8 +104,8 @@ def metric_table() -> str:
 
 def precondition_table(severity: Severity) -> str:
     """Return a table of the preconditions that have this severity by default."""
-    entries = sorted((entry for entry in all_preconditions() if entry.severity is severity), key=lambda entry: entry.name)
-    rows = (f"| `{entry.name}`{_critical_in(entry)} | {entry.description} |\n" for entry in entries)
+    entries = [(name, entry) for name, entry in sorted(by_result_name().items()) if entry.severity is severity]
+    rows = (f"| `{name}`{_critical_in(entry)} | {entry.result_names[0].description} |\n" for name, entry in entries)
     return "| name | what must be true |\n| --- | --- |\n" + "".join(rows)
 
 

@@ -16,7 +16,7 @@ from agent.cli.options import ClientOptions, Output, client_command, echo, echo_
 from agent.configuration.model import Configuration
 from agent.decision.findings import Finding, FindingState, Source
 from agent.decision.severity import Severity
-from agent.preconditions.catalogue import all_preconditions, applicable
+from agent.preconditions.catalogue import applicable, by_result_name
 from agent.preconditions.definition import Precondition
 from agent.preconditions.testing import run_once
 from agent.reporting.findings import merged
@@ -59,7 +59,7 @@ def doctor(
 
     Example: quorate doctor --ignore async_durability
     """
-    definitions = {entry.name: entry for entry in all_preconditions()}
+    definitions = by_result_name()
     ignored = set(ignore or ())
     for topic in ignored:
         require_known("topic", topic, sorted({*definitions, *(entry.topic for entry in definitions.values() if entry.topic)}))

@@ -16,7 +16,7 @@ from agent.configuration.postgres_settings import durability_risk, lacks_address
 from agent.configuration.references.gate_references import needs_in
 from agent.decision.group import Durability, FenceLayer
 from agent.decision.severity import Severity
-from agent.preconditions.catalogue import all_preconditions
+from agent.preconditions.catalogue import by_result_name
 from agent.preconditions.definition import Context, Observation, Scope, failed, precondition
 from agent.toolkit.text import clean
 from agent.toolkit.units import format_duration
@@ -31,9 +31,9 @@ def accepted_names(context: Context) -> Iterator[Observation]:
     configuration = context.configuration
     engines = {group.engine for group in configuration.groups.values()}
     for index, entry in enumerate(configuration.preconditions.accept):
-        names = [known.name for known in all_preconditions(engines)]
+        names = by_result_name(engines)
         if entry.name not in names:  # this may import the client library of another engine
-            names = [known.name for known in all_preconditions()]
+            names = by_result_name()
         for key, value, known in (
             ("name", entry.name, names),
             ("node", entry.node, configuration.nodes),

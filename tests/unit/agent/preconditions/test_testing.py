@@ -11,7 +11,7 @@ from agent.decision.findings import Finding
 from agent.decision.severity import Severity
 from agent.preconditions import testing
 from agent.preconditions.catalogue import all_preconditions
-from agent.preconditions.definition import Context, Precondition, Scope, failed, passed, unknown, untestable
+from agent.preconditions.definition import Context, Precondition, ResultName, Scope, failed, passed, unknown, untestable
 from agent.preconditions.results import MAX_PUBLISHED, report_of
 from agent.toolkit.security import masking
 from tests.unit.agent.node_harness import ShiftedClock
@@ -158,7 +158,7 @@ def test_a_link_counts_only_if_it_was_observed(states, has_link) -> None:
 
 
 def test_every_precondition_has_its_own_name_and_a_description() -> None:
-    entries = all_preconditions()
+    entries = [name for entry in all_preconditions() for name in entry.result_names]
     assert len({entry.name for entry in entries}) == len(entries) > 0
     assert [entry.name for entry in entries if not entry.description] == []
 
@@ -172,3 +172,17 @@ def test_a_comparison_is_not_repeated_for_every_status() -> None:
         states += [result.state for result in rig.tester.results]
         observations.clear()
     assert states == ["failed", "failed", "passed"]
+
+
+async def test_each_name_of_one_test_has_its_own_results_confirmation_and_acceptance() -> None:
+    names = (ResultName("absent", "", lambda _: False), ResultName("link", ""), ResultName("speed", "", severity=Severity.WARNING))
+    rig = Rig("preconditions: {accept: [{name: speed, why: it is old}]}", names=names)
+
+    async def run(at_s, *items):
+        await rig.run(at_s, *items)
+        return [(result.name, result.severity, result.state) for result in rig.tester.results]
+
+    assert await run(0, BROKEN) == [("link", "critical", "unknown"), ("speed", "warning", "passed")]
+    assert await run(11, BROKEN, BROKEN.named("speed")) == [("link", "critical", "failed"), ("speed", "warning", "unknown")]
+    assert await run(12, OSError()) == [("link", "critical", "unknown"), ("speed", "warning", "unknown")]
+    assert await run(22, BROKEN.named("speed")) == [("link", "critical", "passed"), ("speed", "warning", "accepted")]

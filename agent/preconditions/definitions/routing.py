@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
-from actions.base import ActionError, ActionTimeout
-from actions.endpoint import AccessUnknown, AnyEndpoint, Leader, RateLimited
+from actions.base import ActionError
+from actions.endpoint import AccessUnknown, AnyEndpoint, RateLimited
 from actions.vip.options import CloudVipOptions, Mode
 from agent.configuration.model import Group
 from agent.configuration.routing import applies_in, site_of_node, vips_of
@@ -25,6 +25,8 @@ REQUESTS_PER_INTERVAL = 3
 """What the members together may send one provider in that time, which makes 270 an hour."""
 CONFIRM_S = 15.0
 TIMEOUT_S = 6.0
+FIRST_ATTEMPT_SHARE = 0.55
+"""Before a planned change, which one failure would refuse, a shorter attempt comes first. Both end within a test's deadline."""
 
 
 @dataclass(slots=True)
@@ -43,8 +45,9 @@ class _Route:
         is_unconfirmed = self.failing_since is not None and observer_elapsed_s(self.failing_since, self.tested_at) < CONFIRM_S
         return is_unconfirmed or observer_elapsed_s(self.tested_at, now) >= self.interval_s
 
-    async def test(self, candidate: Leader, now: Instant) -> None:
-        self.last = await _observe(self.endpoint, candidate)
+    async def test(self, context: Context, now: Instant, *, is_planned_change: bool) -> None:
+        found = await _observe(context, self.endpoint, FIRST_ATTEMPT_SHARE * TIMEOUT_S) if is_planned_change else None
+        self.last = await _observe(context, self.endpoint, TIMEOUT_S) if found is None or found.state is FindingState.FAILED else found
         self.tested_at = now
         self.failing_since = (self.failing_since or now) if self.last.state is FindingState.FAILED else None
 
@@ -63,7 +66,7 @@ def _has_routes(context: Context) -> bool:
     Scope.MEMBER,
     Severity.CRITICAL,
     consequence="clients would not be sent to it as the leader",
-    remedy="Correct the cause, which is usually its credentials, its permissions or the network",
+    remedy="Correct the credentials, the permissions or the network. If no client uses this route, accept the failure",
     applies=_has_routes,
     rules_out_successor=True,
     every_s=10.0,
@@ -74,14 +77,14 @@ async def routing_access(context: Context) -> AsyncIterator[Observation]:
     routes = await context.once_in_thread(_build_routes)
     change = "" if context.view is None else planned_change(context.view)
     is_new_change = change not in ("", context.memory.get("change"))
-    candidate = local_leader(context.configuration, context.group_name, context.node)
     now = context.clock.now()
-    await asyncio.gather(*(route.test(candidate, now) for route in routes if is_new_change or route.is_due(now)))
+    await asyncio.gather(
+        *(route.test(context, now, is_planned_change=is_new_change) for route in routes if is_new_change or route.is_due(now))
+    )
     context.memory["change"] = change
     for route in routes:
         assert route.last is not None
-        is_general = route.last.state is FindingState.FAILED and _fails_on_the_leader(context, route.endpoint.name)
-        yield replace(route.last, severity=Severity.WARNING, member="") if is_general else route.last
+        yield route.last
 
 
 def _build_routes(context: Context) -> list[_Route]:
@@ -101,19 +104,19 @@ def _requests_per_round(group: Group) -> Counter[str]:
     return Counter({provider: count * max(REQUESTS_PER_INTERVAL, len(group.members)) for provider, count in requests.items()})
 
 
-async def _observe(endpoint: AnyEndpoint, candidate: Leader) -> Observation:
+async def _observe(context: Context, endpoint: AnyEndpoint, timeout_s: float) -> Observation:
+    candidate = local_leader(context.configuration, context.group_name, context.node)
     try:
-        async with asyncio.timeout(TIMEOUT_S):
-            try:
-                await endpoint.verify_access(candidate)
-            except ActionTimeout:  # before a planned change, a single failure refuses it
-                await endpoint.verify_access(candidate)
+        async with asyncio.timeout(timeout_s):
+            await endpoint.verify_access(candidate)
+            if _fails_on_the_leader(context, endpoint.name):  # an update begins with a read, which may be what fails
+                await endpoint.read_state(candidate)
     except AccessUnknown as error:
         return untestable(endpoint.name, f"{candidate.node} cannot test {endpoint.name} ({error})")
     except RateLimited as error:
         return unknown(endpoint.name, f"{candidate.node} cannot test {endpoint.name} ({error})")
     except (ActionError, TimeoutError) as error:
-        reason = str(error) or f"no response within {TIMEOUT_S:g} s"
+        reason = str(error) or f"no response within {timeout_s:g} s"
         return failed(endpoint.name, f"{candidate.node} could not update {endpoint.name} ({reason})")
     finally:
         await endpoint.close()
@@ -121,7 +124,7 @@ async def _observe(endpoint: AnyEndpoint, candidate: Leader) -> Observation:
 
 
 def _fails_on_the_leader(context: Context, name: str) -> bool:
-    """Return whether the leader's own requests for this route fail. Refusing a switchover would then not help any client."""
+    """Return whether the leader's own requests for this route fail."""
     view = context.view
     leader = None if view is None or view.lease.record is None else view.members.get(view.lease.record.holder)
     return leader is not None and any(route.name == name and route.here is None and route.sentence for route in leader.endpoints)

@@ -12,7 +12,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from actions.base import ActionTimeout
+from actions.base import ActionError, ActionTimeout
 from actions.dns.cloudflare import Cloudflare
 from actions.endpoint import LeaderEndpoint
 from agent.configuration.loader import parse
@@ -181,7 +181,7 @@ async def test_single_failure_is_not_confirmed_by_its_own_result() -> None:
         assert [result.state for result in member.tester.results] == ["passed"]
 
 
-async def test_switchover_repeats_the_request_and_a_failure_that_the_leader_shares_excludes_no_standby(
+async def test_switchover_repeats_the_request_and_is_refused_although_the_leader_shares_the_failure(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     route = EndpointView(f"dns db.{ZONE} (cloudflare)", 1, here=True)
@@ -196,16 +196,34 @@ async def test_switchover_repeats_the_request_and_a_failure_that_the_leader_shar
         assert [(result.severity, result.member) for result in member.tester.results] == [("critical", "pg2")]
         leader.endpoints = (replace(route, here=None, sentence="denied"),)
         await member.tester.run()
-        assert [(result.state, result.severity, result.member) for result in member.tester.results] == [("failed", "warning", "")]
+        assert [(result.state, result.severity, result.member) for result in member.tester.results] == [("failed", "critical", "pg2")]
 
 
-@pytest.mark.parametrize(("timeouts", "expected"), [(1, "passed"), (2, "failed")])
-async def test_one_slow_response_does_not_make_a_member_unfit(timeouts, expected):
-    errors = [ActionTimeout("no response")] * timeouts
+@pytest.mark.parametrize(("slow_replies", "expected"), [(1, "passed"), (2, "failed")])
+@pytest.mark.parametrize("error", [ActionTimeout("no response"), TimeoutError(), ActionError("1 of 2 servers did not respond")])
+async def test_one_slow_response_refuses_no_planned_change(slow_replies, error, expected, monkeypatch):
+    leader = SimpleNamespace(endpoints=(), is_shutting_down=True, incarnation="1")
+    monkeypatch.setattr(Context, "view", replace(leading_view(), members={"pg1": leader}))
+    errors = [error] * slow_replies
 
-    async def verify_access(_candidate):
+    async def verify_access(*_):
         if errors:
             raise errors.pop()
 
-    endpoint = SimpleNamespace(name="pgbouncer", verify_access=verify_access, close=lambda: asyncio.sleep(0))
-    assert (await routing._observe(endpoint, SimpleNamespace(node="pg2"))).state == expected
+    monkeypatch.setattr(Cloudflare, "verify_access", verify_access)
+    assert await Member(at_cloudflare("http://127.0.0.1:1")).states() == [expected]
+
+
+async def test_route_that_the_leader_cannot_read_must_be_readable_for_its_successor(monkeypatch):
+    route = EndpointView(f"dns db.{ZONE} (cloudflare)", 1, here=None, sentence="timed out")
+    leader = SimpleNamespace(endpoints=(route,), is_shutting_down=False)
+    monkeypatch.setattr(Context, "view", replace(leading_view(), members={"pg1": leader}))
+
+    async def time_out(*_):
+        raise ActionTimeout("no response")
+
+    async with cloudflare("hunter2") as server:
+        member = Member(at_cloudflare(server.url))
+        assert await member.states() == ["passed"], "a switchover cures a fault of the leader alone"
+        monkeypatch.setattr(Cloudflare, "read_state", time_out)
+        assert await member.states() == ["failed"]

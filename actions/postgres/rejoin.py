@@ -201,7 +201,7 @@ class Rewind(_Rejoin):
             arguments = ["-D", str(data_dir), source, "--no-ensure-shutdown", "--progress", *await self._archive_options()]
             result = await run(instance, "pg_rewind", *arguments, timeout_s=math.inf, login=self._login, output=output)
             if result.code != 0:
-                raise ActionError(f"pg_rewind failed: {result.error_line}")
+                raise ActionError(f"pg_rewind failed: {result.error_line} (the source is {self.upstream.node})")
         except BaseException:
             if not any(marker in output.content for marker in WRITE_MARKERS):
                 await clean_up(saved_files.discard_saved_files, data_dir)  # nothing was written, so the data is intact
@@ -310,7 +310,7 @@ class Copy(_Rejoin):
             await in_thread(make_staging, instance.data_dir, instance.owner_uid, new_directories)
             result = await self._run_basebackup(*arguments, "--no-slot")
         if result.code != 0:
-            raise ActionError(f"pg_basebackup failed: {result.error_line}")
+            raise ActionError(f"pg_basebackup failed: {result.error_line} (the source is {self.upstream.node})")
 
     async def _run_basebackup(self, *arguments: str) -> ProgramResult:
         output = self._begin_phase("copying")

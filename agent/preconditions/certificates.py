@@ -5,24 +5,17 @@ from __future__ import annotations
 import contextlib
 import socket
 from collections.abc import Iterator
-from datetime import UTC, datetime
 from pathlib import Path
 
 from agent.decision.severity import Severity
 from agent.preconditions.definition import Context, Observation, failed, passed, unknown
+from agent.preconditions.expiry import expiry_at, renewal_period_s
 from agent.toolkit.connections import first_reachable
 from agent.toolkit.resolver import addresses_of
 from agent.toolkit.security.certificates import Certificate, parse_certificate, read_certificates
 from agent.toolkit.security.tls import Tls, TlsError
 from agent.toolkit.threads import in_thread
 
-DAY_S = 86400.0
-WARNING_S = 14 * DAY_S
-SHORT_LIFETIME_S = 60 * DAY_S
-SHORT_WARNING_SHARE = 0.1
-"""A certificate with a shorter lifetime is renewed by a tool, usually before this share of its lifetime is left."""
-CRITICAL_SHARE = 1 / 7
-"""The last part of the warning period, normally two days."""
 RELOAD_GRACE_S = 60.0
 """How long the agent has to make a server load a changed file."""
 HANDSHAKE_TIMEOUT_S = 2.0
@@ -32,13 +25,9 @@ HANDSHAKE_ERRORS = (OSError, ValueError, TlsError)
 def expiry(context: Context, subject: str, what: str, certificate: Certificate, *, is_verified: bool = True) -> Observation:
     """Assess the remaining validity of the certificate that `what` names. It is never critical if no member verifies it."""
     lifetime_s = certificate.not_after_wall_s - certificate.not_before_wall_s
-    warning_s = WARNING_S if lifetime_s >= SHORT_LIFETIME_S else SHORT_WARNING_SHARE * lifetime_s
-    remaining_s = certificate.not_after_wall_s - context.clock.wall_s()
-    if remaining_s > warning_s:
+    if certificate.not_after_wall_s - context.clock.wall_s() > renewal_period_s(lifetime_s):
         return passed(subject)
-    date = f"{datetime.fromtimestamp(certificate.not_after_wall_s, UTC):%Y-%m-%d %H:%M} UTC"
-    severity = Severity.CRITICAL if is_verified and remaining_s <= CRITICAL_SHARE * warning_s else Severity.WARNING
-    return failed(subject, f"{what} {'expires' if remaining_s > 0 else 'expired'} on {date}", severity=severity)
+    return expiry_at(context, subject, what, certificate.not_after_wall_s, lifetime_s, is_needed=is_verified)
 
 
 def file_expiry(context: Context, file: Path, *, is_ca: bool) -> Iterator[Observation]:

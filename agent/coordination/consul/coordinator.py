@@ -13,8 +13,10 @@ import contextlib
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
+from typing import TypeVar
 
 from agent.coordination.cluster.coordinator import DEFAULT_TIMEOUT_S, IDENTITY_KEY, Voter, stored_identity
+from agent.coordination.cluster.request import Request
 from agent.coordination.consul.access import Access, ConsulConfig
 from agent.coordination.consul.client import ConsulClient
 from agent.coordination.consul.requests import (
@@ -25,6 +27,7 @@ from agent.coordination.consul.requests import (
     raft_voters,
     server_addresses,
     session_exists,
+    token_validity,
     transaction,
 )
 from agent.coordination.consul.sessions import Sessions
@@ -34,6 +37,8 @@ from agent.decision.transaction import Transaction
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.instant import remaining_s
+
+T = TypeVar("T")
 
 SETTINGS_TIMEOUT_S = 1.0
 MIN_READ_TIMEOUT_S = 1.0
@@ -112,10 +117,16 @@ class ConsulCoordinator:
         return tuple(address.rpartition(":")[0].strip("[]") for address in await self._client.send(server_addresses(), DEFAULT_TIMEOUT_S))
 
     async def voters(self) -> tuple[Voter, ...]:
-        """Return the voting servers. This has its own connection, because a refusal would change the address that the lease uses."""
+        return await self._send_separately(raft_voters())
+
+    async def token_validity(self) -> tuple[float, float] | None:
+        return await self._send_separately(token_validity())
+
+    async def _send_separately(self, request: Request[T]) -> T:
+        """Use a connection of its own, because a refusal would change the address that the lease uses."""
         client = ConsulClient(self._client.addresses.in_order, self._access, self._clock)
         try:
-            return await client.send(raft_voters(), DEFAULT_TIMEOUT_S)
+            return await client.send(request, DEFAULT_TIMEOUT_S)
         finally:
             await client.close()
 

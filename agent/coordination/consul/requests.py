@@ -1,6 +1,6 @@
 """quorate's Consul requests as values: path, parameters, body and response parser. Nothing is sent here.
 
-Each function returns a `Request`, which `client.py` sends with its own timeout, address, token and TLS. Only ten calls of Consul's HTTP API
+Each function returns a `Request`, which `client.py` sends with its own timeout, address, token and TLS. Few calls of Consul's HTTP API
 are needed. A client library (py-consul) would cost each agent 6 MB and bring its own pitfalls in sending. A request never holds a token;
 the sender adds it.
 """
@@ -11,6 +11,7 @@ import base64
 import json
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from datetime import datetime
 from typing import Any, TypeVar
 from urllib.parse import quote, urlencode
 
@@ -202,6 +203,18 @@ def raft_voters() -> Request[tuple[Voter, ...]]:
         )
 
     return _get("operator/autopilot/state", parse_voters)
+
+
+def token_validity() -> Request[tuple[float, float] | None]:
+    """Build a request for the Unix times at which the sender's token was created and expires, if it does. Any token may read itself."""
+
+    def parse_times(response: Response) -> tuple[float, float] | None:
+        token = _parse_json(response)
+        if not token.get("ExpirationTime"):
+            return None
+        return datetime.fromisoformat(token["CreateTime"]).timestamp(), datetime.fromisoformat(token["ExpirationTime"]).timestamp()
+
+    return _get("acl/token/self", parse_times)
 
 
 def raft_multiplier() -> Request[int | None]:

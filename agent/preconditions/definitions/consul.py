@@ -3,12 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from dataclasses import replace
 
+from agent.configuration.sections.coordination import Consul
 from agent.coordination.consul.coordinator import ConsulCoordinator
 from agent.decision.severity import Severity
 from agent.preconditions import coordinator
-from agent.preconditions.definition import Context, Observation, Scope, failed, precondition, unknown
+from agent.preconditions.definition import Context, Observation, ResultName, Scope, failed, passed, precondition, unknown
+from agent.preconditions.expiry import expiry_at
 from agent.toolkit.errors import CoordinationError
+
+TOKEN_EXPIRY = "consul_token_expiry"  # noqa: S105 - a precondition's name
+
+
+def _uses_token(context: Context) -> bool:
+    consul = coordinator.connection_of(context)
+    return context.agent is not None and isinstance(consul, Consul) and (consul.token or consul.token_file) is not None
 
 
 @precondition(
@@ -35,13 +45,39 @@ async def consul_tolerance(context: Context) -> AsyncIterator[Observation]:
     Severity.CRITICAL,
     consequence="agents cannot reach that Consul server from then on",
     remedy="Renew its certificate, and run `consul reload` there",
-    applies=coordinator.https_urls,
+    names=(
+        ResultName(
+            "consul_certificate",
+            "No certificate that Consul serves at an `https` URL [expires soon](security.md#certificates).",
+            coordinator.https_urls,
+        ),
+        ResultName(TOKEN_EXPIRY, "The node's Consul token does not [expire soon](security.md#roles-and-tokens).", _uses_token),
+    ),
+    applies=lambda context: coordinator.https_urls(context) or _uses_token(context),
     every_s=coordinator.CERTIFICATE_INTERVAL_S,
     confirm_s=0.0,
 )
-def consul_certificate(context: Context) -> AsyncIterator[Observation]:
-    """No certificate that Consul serves at an `https` URL [expires soon](security.md#certificates)."""
-    return coordinator.certificate_expiries(context)
+async def consul_expiry(context: Context) -> AsyncIterator[Observation]:
+    """Nothing that the connection to Consul needs expires soon."""
+    async for observation in coordinator.certificate_expiries(context):
+        yield observation
+    if _uses_token(context):
+        yield (await _token_expiry(context)).named(TOKEN_EXPIRY)
+
+
+async def _token_expiry(context: Context) -> Observation:
+    try:
+        validity = await coordinator.running_coordinator(context, ConsulCoordinator).token_validity()
+    except CoordinationError as error:
+        return unknown("", f"{context.node} cannot read its Consul token: {error}")
+    if validity is None:
+        return passed()
+    created_wall_s, expires_wall_s = validity
+    return replace(
+        expiry_at(context, "", f"the Consul token of {context.node}", expires_wall_s, expires_wall_s - created_wall_s),
+        consequence="that node cannot take part in its groups from then on",
+        remedy="Create a new token, and put it in `token_file`",
+    )
 
 
 @precondition(

@@ -17,7 +17,7 @@ from agent.engines.redis.adapter import redis_service
 from agent.preconditions import testing
 from agent.preconditions.definition import Context, Precondition
 from agent.preconditions.definitions.certificate_files import certificate_files
-from agent.preconditions.definitions.consul import consul_certificate
+from agent.preconditions.definitions.consul import consul_expiry
 from agent.preconditions.definitions.postgres_certificate import postgres_certificate
 from agent.preconditions.definitions.redis_certificate import redis_certificate
 from agent.toolkit import restarting
@@ -161,8 +161,8 @@ async def test_certificate_of_consul_is_named_until_consul_has_reloaded_a_new_on
         server = cluster.servers[0]
         url = f"https://{server.plan.address}:{tls.port}"
         context = context_of(coordination={"consul": {"url": url, "ca": str(tls.ca_file)}})
-        assert await findings(consul_certificate, context) == {url: "warning"}
+        assert await findings(consul_expiry, context) == {url: "warning"}
         issue(tmp_path, 300)
-        assert await findings(consul_certificate, context) == {url: "warning"}
+        assert await findings(consul_expiry, context) == {url: "warning"}
         server.request("/v1/agent/reload", "PUT")
-        assert await findings(consul_certificate, context) == {}
+        assert await findings(consul_expiry, context) == {}

@@ -25,11 +25,11 @@ def with_settings(inventory: Inventory, settings: Mapping[str, str]) -> Inventor
     """Return the inventory with these settings and their digest. The caller must `conceal` any value that may contain a secret."""
     sorted_settings = tuple(sorted(settings.items()))
     digest = hashlib.blake2s(repr(sorted_settings).encode(), digest_size=4).hexdigest()
-    return replace(inventory, settings_digest=digest, settings=sorted_settings if len(sorted_settings) <= MAX_SETTINGS else None)
+    return replace(inventory, settings_digest=digest, settings=sorted_settings)
 
 
 def for_heartbeat(inventory: Inventory | None, members: Iterable[MemberView]) -> Inventory | None:
-    """Return the inventory to publish in a heartbeat, leaving out the full lists of settings and Redis users where possible.
+    """Return the inventory to publish in a heartbeat, leaving out the full lists of settings, rules and Redis users where possible.
 
     A list is included only if another member reports a different digest, so that the difference can be named.
     """
@@ -38,5 +38,13 @@ def for_heartbeat(inventory: Inventory | None, members: Iterable[MemberView]) ->
     others = [member.inventory for member in members if member.inventory is not None]
     if inventory.redis is not None and all(other.redis is None or other.redis.digest in ("", inventory.redis.digest) for other in others):
         inventory = replace(inventory, redis=replace(inventory.redis, users=None))
-    digests = {other.settings_digest for other in others}
-    return inventory if digests - {"", inventory.settings_digest} else replace(inventory, settings=None)
+    if inventory.rule_traits and all(rule_digests(other) == rule_digests(inventory) for other in others):
+        inventory = replace(inventory, rule_traits=())
+    is_needed = any(other.settings_digest not in ("", inventory.settings_digest) for other in others)
+    if is_needed and len(inventory.settings or ()) <= MAX_SETTINGS:
+        return inventory
+    return replace(inventory, settings=None, declared_settings=(), usage=())
+
+
+def rule_digests(inventory: Inventory) -> list[str]:
+    return [digest for _, digest in inventory.access_rules]

@@ -97,6 +97,8 @@ class AclUser:
     name: str
     rules_digest: str
     login_digest: str
+    logins: tuple[str, ...] | None = None
+    """Such a digest of each password, or `nopass`. Empty if the user cannot log in, and None if unknown."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,6 +130,17 @@ class LogicalSlots:
 
 
 @dataclass(frozen=True, slots=True)
+class RuleTraits:
+    """What determines the effect of a rule in pg_hba.conf that only some members have."""
+
+    host: str = ""
+    """A digest of its address, if that is a single host."""
+    is_reject: bool = False
+    is_declared: bool = False
+    """Whether it comes from quorate.yaml."""
+
+
+@dataclass(frozen=True, slots=True)
 class Inventory:
     """Server objects and settings that replication does not copy, for comparing members. Reported only; no rule reads it."""
 
@@ -141,7 +154,7 @@ class Inventory:
     settings_digest: str = ""
     """A digest of the settings that should be the same on every member, or empty if unknown."""
     settings: tuple[tuple[str, str], ...] | None = None
-    """Those settings, by name. None if there are too many or, in a heartbeat, if no member reports a different digest."""
+    """Those settings, by name. In a heartbeat, None if there are too many, or if no member reports a different digest."""
     redis: RedisAccess | None = None
     switchover_warning: str = ""
     """On a primary, why a switchover would be followed by a long resynchronisation, or empty."""
@@ -155,6 +168,15 @@ class Inventory:
     """The server did not start with those settings, and runs with its previous ones."""
     edits_problem: str = ""
     """Why `pending_restart` does not cover every edit of the server's own files, with a remedy."""
+    rule_traits: tuple[RuleTraits, ...] = ()
+    """One for each of `access_rules`. Empty if there are too many or, in a heartbeat, if no member reports different rules."""
+    declared_settings: tuple[str, ...] = ()
+    """The settings whose value comes from quorate.yaml. A heartbeat has them only with `settings`."""
+    usage: tuple[tuple[str, int], ...] = ()
+    """How much of each limit among the `settings` is in use. A heartbeat has it only with them."""
+    server_version: tuple[int, ...] = ()
+    data_format: int = 0
+    """The version of Redis's snapshots, or 0 if unknown. A server cannot load a later one."""
 
     @property
     def needs_restart(self) -> bool:

@@ -20,11 +20,17 @@ from agent.simulation.world import World
 SHARE = 0.2
 TEST_INTERVAL_S = 0.5
 PORT = "port"
+SETTINGS = "same_settings"
 
 
 def fail_precondition(world: World, host: Host, _: FaultEvent) -> None:
     """Make a member unfit."""
     _fail(world, host, PORT)
+
+
+def differ(world: World, host: Host, _: FaultEvent) -> None:
+    """Give a member a harmless difference from the leader."""
+    _fail(world, host, SETTINGS)
 
 
 def lose_vip_link(world: World, host: Host, fault: FaultEvent) -> None:
@@ -43,7 +49,13 @@ def _run_tests(world: World) -> None:
     for host in world.voters:
         if host.agent is not None and host.agent.is_running and (view := host.agent.group.view) is not None:
             findings = tuple(
-                Finding(name, host.name, FindingState.FAILED.value, Severity.CRITICAL.value, member=host.name)
+                Finding(
+                    name,
+                    host.name,
+                    FindingState.FAILED.value,
+                    (Severity.WARNING if name == SETTINGS else Severity.CRITICAL).value,
+                    member=host.name,
+                )
                 for name in sorted(host.failed_preconditions)
             )
             report = PreconditionReport(findings, VIP_LINK not in host.failed_preconditions, planned_change(view))
@@ -51,7 +63,7 @@ def _run_tests(world: World) -> None:
     world.after(TEST_INTERVAL_S, lambda: _run_tests(world))
 
 
-INJECTORS: dict[str, faults.Injector] = {injector.__name__: injector for injector in (fail_precondition, lose_vip_link)}
+INJECTORS: dict[str, faults.Injector] = {injector.__name__: injector for injector in (fail_precondition, differ, lose_vip_link)}
 
 
 def with_failed_preconditions(plan: Plan) -> Plan:

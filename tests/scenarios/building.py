@@ -631,4 +631,6 @@ def _preconditions(node: str, raw: Mapping[str, Any] | None) -> PreconditionRepo
     if raw is None:
         return None
     failure = Finding("port", node, "failed", "critical", sentence="it is closed", member=raw.get("unfit", ""))
+    if raw.get("differs"):
+        failure = Finding("same_settings", node, "failed", "warning", member=node)
     return PreconditionReport((failure,) if failure.member else (), tested_for="i0" if raw.get("has_tested") else "")

@@ -1,7 +1,7 @@
 """Ranks the failover candidates. Pure: every member computes the same order from the published positions, and the lease decides.
 
-The order is by site (the last leader's first), timeline, fitness (fitness.py), LSN, priority and name. A member that is not eligible is
-listed with the reason, for `status` and `explain`.
+The order is by site (the last leader's first), timeline, fitness (fitness.py), LSN, harmless differences, priority and name. A member
+that is not eligible is listed with the reason, for `status` and `explain`.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from collections.abc import Container, Mapping
 from dataclasses import dataclass, replace
 from enum import StrEnum
 
-from agent.decision.election.fitness import has_vip_link, unfit_members
+from agent.decision.election.fitness import differs, has_vip_link, unfit_members
 from agent.decision.election.quorum import is_fresh
 from agent.decision.engine_contract import Engine
 from agent.decision.group import Candidacy, GroupSpec
@@ -166,8 +166,20 @@ def forecast_ranking(
             expected_lsn = min(leader_lsn, earlier_lsn) if members[name].receiving and earlier_lsn is not None else leader_lsn
             objections[name] = _lag_objection(max(_position(members[name]).lsn, flushed_lsns.get(name, 0)), expected_lsn, group, record)
     unfit = unfit_members(members, group.renew_s, now)
-    order = sorted((n for n in group.members if not objections[n]), key=lambda n: _sort_key(members[n], group, record, unfit))
+    eligible = {name: members[name] for name in group.members if not objections[name]}
+    preferred = _preferred_while_streaming(eligible)
+    order = sorted(eligible, key=lambda n: _sort_key(members[n], group, record, unfit, preferred))
     return Ranking(tuple(order), {n: reason for n, reason in objections.items() if reason is not None})
+
+
+def _preferred_while_streaming(eligible: Mapping[str, MemberView]) -> set[str]:
+    """If a candidate differs from the leader, return the streaming ones that do not.
+
+    Their positions show mainly the age of their heartbeats, and the target of a switchover must reach the final position in any case.
+    """
+    if not any(map(differs, eligible.values())):
+        return set()
+    return {name for name, member in eligible.items() if member.receiving and not differs(member)}
 
 
 def _holder_state_text(holder: MemberView | None, engine: str) -> str:
@@ -401,9 +413,11 @@ def _position(member: MemberView) -> Position:
     return member.position or EMPTY_POSITION
 
 
-def _sort_key(member: MemberView, group: GroupSpec, record: LeaseRecord, unfit: Container[str]) -> tuple[object, ...]:
+def _sort_key(
+    member: MemberView, group: GroupSpec, record: LeaseRecord, unfit: Container[str], preferred: Container[str] = ()
+) -> tuple[object, ...]:
     position = _position(member)
     name = member.name
     is_in_another_site = group.are_in_different_sites(name, record.holder)
-    unfitness = (has_vip_link(member) is False, name in unfit)
-    return (is_in_another_site, -position.timeline, unfitness, -position.lsn, -group.members[name].priority, name)
+    unfitness = (has_vip_link(member) is False, name in unfit, name not in preferred)
+    return (is_in_another_site, -position.timeline, unfitness, -position.lsn, differs(member), -group.members[name].priority, name)

@@ -1,6 +1,7 @@
 """Derives from the published preconditions which members would fail as the leader. Pure.
 
-An unfit member is still eligible. It is only ranked after the others, and refused as the successor in a planned change of leader.
+An unfit member is still eligible. It is only ranked after the others, and refused as the successor in a planned change of leader. A
+member that merely differs from the leader is ranked after those with the same data.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 
 TEST_WAIT_S = 12.0
 """How long a planned change of leader waits for the nodes to repeat their tests. It then relies on their last results."""
+DIFFERENCES = frozenset({"same_settings", "same_pg_hba", "same_users", "same_modules", "same_version"})
 
 
 def unfit_members(members: Mapping[str, MemberView], renew_s: float, now: Instant) -> Mapping[str, Finding]:
@@ -25,6 +27,12 @@ def unfit_members(members: Mapping[str, MemberView], renew_s: float, now: Instan
         for finding in reversed(reporter.preconditions.findings)
         if finding.member and finding.defeats_failover
     }
+
+
+def differs(member: MemberView) -> bool:
+    """Return whether the member reports a harmless difference from the leader that the configuration does not declare."""
+    findings = () if member.preconditions is None else member.preconditions.findings
+    return any(finding.name in DIFFERENCES and finding.is_warning and finding.member for finding in findings)
 
 
 def has_vip_link(member: MemberView | None) -> bool | None:

@@ -97,3 +97,50 @@ def vip_links_are_lost(scenario: Scenario) -> Script:
     yield 6.0
     scenario.expect(holder.database.generation == generation and _leads(scenario, holder), PROGRESS, "a useless failover took place")
     yield from scenario.expect_other_primary(holder, "the leader kept a VIP that has no link", within_s=8.0)
+
+
+@directed("differing-standby", plan=ASYNC)
+def leader_is_lost_beside_a_differing_standby(scenario: Scenario) -> Script:
+    """The leader's host is lost, and the standby with the best rank differs from it. The other one has the same data, and is promoted."""
+    yield from scenario.wait_until_stable()
+    holder, first, second = scenario.hosts_by_role()
+    scenario.inject_fault("differ", first)
+    yield 2.0
+    yield from scenario.wait_until(lambda: first.database.position == second.database.position == holder.database.position)
+    holder.power_off()
+    yield from scenario.expect_other_primary(holder, "no standby was promoted")
+    yield 1.0
+    scenario.expect(_leads(scenario, second), PROGRESS, "a differing member was promoted although another had the same data")
+
+
+@directed("differing-standby-is-ahead", plan=ASYNC)
+def leader_is_lost_while_a_differing_standby_is_ahead(scenario: Scenario) -> Script:
+    """The leader's host is lost, and the standby with the most data has a harmless difference. It is promoted all the same."""
+    yield from scenario.wait_until_stable()
+    holder, first, second = scenario.hosts_by_role()
+    scenario.inject_fault("differ", second)
+    yield 2.0
+    scenario.partition(holder.name, [first.name])
+    yield 2.0
+    holder.power_off()
+    yield from scenario.expect_other_primary(holder, "no standby was promoted")
+    yield 1.0
+    scenario.expect(_leads(scenario, second), PROGRESS, "a harmless difference made a member with less data win")
+
+
+@directed("differing-successor", plan=default_plan(40.0, durability=Durability.ASYNC))
+def switchovers_beside_a_differing_standby(scenario: Scenario) -> Script:
+    """A switchover passes over a standby that differs, although its heartbeat shows more data. One that names it is not refused."""
+    yield from scenario.wait_until_stable()
+    holder, first, second = scenario.hosts_by_role()
+    scenario.inject_fault("differ", first)
+    yield 2.0
+    for _ in range(20):
+        decision = None if holder.agent is None else holder.agent.group.decision
+        is_announced = decision is not None and decision.context.forecast_ranking.order[0] == second.name
+        scenario.expect(is_announced, PROGRESS, "the age of the heartbeats made a differing member the successor")
+        yield 0.3
+    for target, expected in ((None, second), (first.name, first)):
+        scenario.submit_request(IntentKind.SWITCHOVER, target)
+        yield 8.0
+        scenario.expect(_leads(scenario, expected), PROGRESS, f"the switchover did not go to {expected.name}")

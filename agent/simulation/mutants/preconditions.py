@@ -24,7 +24,7 @@ PROGRESS_AFTER_HEAL = "progress-after-heal"
 def ranks_unfit_members_equally() -> Patch:
     """An election ignores the preconditions."""
     original = candidate._sort_key
-    return patch_everywhere(original, lambda member, group, record, _unfit: original(member, group, record, ()))
+    return patch_everywhere(original, lambda member, group, record, _unfit, *rest: original(member, group, record, (), *rest))
 
 
 @mutant("unfit-is-not-eligible", violates=PROGRESS_AFTER_HEAL, schedule="unfit-last-candidate")
@@ -74,3 +74,31 @@ def keeps_a_vip_without_a_link() -> Patch:
 def hands_over_to_a_member_without_a_link() -> Patch:
     """A leader whose VIP has no link hands over although the candidate's has none either."""
     return patch_everywhere(safeguards.must_hand_over_the_vip, lambda ctx: fitness.has_vip_link(ctx.view.members[ctx.view.node]) is False)
+
+
+@mutant("difference-is-ignored", violates=PROGRESS_AFTER_HEAL, schedule="differing-standby")
+def ranks_differing_members_equally() -> Patch:
+    """An election ignores harmless differences."""
+    return patch_everywhere(fitness.differs, lambda _member: False)
+
+
+@mutant("difference-outranks-data", violates=PROGRESS_AFTER_HEAL, schedule="differing-standby-is-ahead")
+def prefers_less_data_to_a_difference() -> Patch:
+    """A member with a harmless difference is ranked after one with less data."""
+    original = candidate._sort_key
+    return patch_everywhere(original, lambda member, *rest: (fitness.differs(member), *original(member, *rest)))
+
+
+@mutant("difference-yields-to-a-heartbeat", violates=PROGRESS_AFTER_HEAL, schedule="differing-successor")
+def chooses_the_successor_by_its_heartbeat() -> Patch:
+    """A switchover goes to a differing member if its heartbeat is the most recent."""
+    return patch_everywhere(candidate._preferred_while_streaming, lambda _eligible: set())
+
+
+@mutant("difference-refuses-a-switchover", violates=PROGRESS_AFTER_HEAL, schedule="differing-successor")
+def refuses_a_differing_successor() -> Patch:
+    """A member with a harmless difference is refused as the successor."""
+    original = Context.is_ready_successor
+    return patch_member(
+        Context, "is_ready_successor", lambda ctx, name: original(ctx, name) and not fitness.differs(ctx.view.members[name])
+    )

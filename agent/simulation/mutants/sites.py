@@ -91,8 +91,8 @@ def ranks_without_sites() -> Patch:
     """The leader's site does not rank first."""
     original = candidate._sort_key
 
-    def sort_key(member_view: MemberView, group: GroupSpec, record: LeaseRecord, unfit: Container[str]) -> tuple[object, ...]:
-        return original(member_view, group, record, unfit)[1:]
+    def sort_key(member_view: MemberView, group: GroupSpec, record: LeaseRecord, *names: Container[str]) -> tuple[object, ...]:
+        return original(member_view, group, record, *names)[1:]
 
     return patch_everywhere(original, sort_key)
 

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from agent.decision.settings import MAX_SETTINGS, with_settings
+from agent.decision.settings import MAX_SETTINGS, for_heartbeat, with_settings
 from agent.decision.view import Inventory, LogicalSlots
 from agent.preconditions.definitions.comparisons import MAX_LISTED
 from tests.unit.agent.preconditions.running import compare_inventories, comparison_results, comparisons
@@ -54,7 +54,9 @@ def test_logical_slot_is_a_warning_until_it_is_synchronised_and_its_consumer_is_
 @pytest.mark.parametrize(("count", "warnings"), [(MAX_SETTINGS, MAX_LISTED + 1), (MAX_SETTINGS + 1, 1)])
 def test_number_of_warnings_is_bounded_however_many_settings_differ(count: int, warnings: int) -> None:
     many = with_settings(Inventory(), {f"setting_{number}": "on" for number in range(count)})
-    assert len(compare_inventories("postgres", with_settings(Inventory(), {"work_mem": "1MB"}), many)) == warnings
+    few = with_settings(Inventory(), {"work_mem": "1MB"})
+    published = for_heartbeat(many, [replace(leading_view().members["pg2"], inventory=few)])
+    assert len(compare_inventories("postgres", published, few)) == warnings
 
 
 @pytest.mark.parametrize("engine", ["postgres", "redis"])

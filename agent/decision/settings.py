@@ -46,5 +46,16 @@ def for_heartbeat(inventory: Inventory | None, members: Iterable[MemberView]) ->
     return replace(inventory, settings=None, declared_settings=(), usage=())
 
 
+def with_lists_of(inventory: Inventory, earlier: Inventory) -> Inventory:
+    """Restore the lists that a heartbeat has left out, as far as they are unchanged since `earlier`."""
+    if inventory.settings is None and inventory.settings_digest == earlier.settings_digest:
+        inventory = replace(inventory, settings=earlier.settings, declared_settings=earlier.declared_settings, usage=earlier.usage)
+    if not inventory.rule_traits and inventory.access_rules == earlier.access_rules:
+        inventory = replace(inventory, rule_traits=earlier.rule_traits)
+    if inventory.redis and earlier.redis and inventory.redis.users is None and inventory.redis.digest == earlier.redis.digest:
+        inventory = replace(inventory, redis=replace(inventory.redis, users=earlier.redis.users))
+    return inventory
+
+
 def rule_digests(inventory: Inventory) -> list[str]:
     return [digest for _, digest in inventory.access_rules]

@@ -17,7 +17,7 @@ from agent.configuration.parsing.document import Problem
 from agent.decision.command import RejoinMode
 from agent.decision.lease import LeaseRecord, Position, Promotion
 from agent.decision.preconditions import LoginFailure
-from agent.decision.view import ServiceView
+from agent.decision.view import Inventory, ServiceView
 from agent.toolkit.errors import QuorateError
 from agent.watchdog.deadline import Target, TargetKind
 from checks.base import Status
@@ -256,6 +256,14 @@ class SupportsSettings(Protocol):
 
     async def restart_primary(self, holding_clients: AbstractAsyncContextManager[None]) -> None:
         """Restart the primary of a paused group in the same role, inside the context. Raises ActionError."""
+
+
+@runtime_checkable
+class HasInventory(Protocol):
+    """Optional: a service that reports what replication does not copy."""
+
+    async def read_inventory(self) -> Inventory | None:
+        """Refresh the inventory that it reports, and return it, or None if it is unknown."""
 
 
 RuntimeChanges = Mapping[str, str | None]

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 
 from agent.decision.view import Inventory, RedisAccess
-from agent.reporting.inventories import different_users, differing_settings
+from agent.reporting.differences import Pair, different_users
+from agent.reporting.inventories import differing_settings
 
 
 def unshared_changes(leader: str, changed: Collection[str], names: Collection[str], members: Mapping[str, Inventory]) -> Iterator[str]:
@@ -38,8 +39,8 @@ def _access(leader: str, name: str, changed: Collection[str], primary: RedisAcce
     if any(item.startswith("user ") for item in changed):
         if not primary.digest or not standby.digest:
             yield f"the ACL users of {leader} and {name} cannot be compared"
-        elif difference := different_users(leader, primary, name, standby):
-            yield f"ACL users differ between {leader} and {name} ({difference})"
+        else:
+            yield from (entry.sentence for entry in different_users(Pair(leader, Inventory(redis=primary), name, Inventory(redis=standby))))
     on_standby = {module.partition(" ")[0] for module in standby.modules or ()}
     for module in sorted({module.partition(" ")[0] for module in primary.modules or ()} - on_standby):
         if f"module {module}" in changed:

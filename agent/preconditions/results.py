@@ -69,6 +69,9 @@ class ResultTracker:
             )
             last = previous.get(subject)
             if observation.state is FindingState.FAILED:
+                if last is not None and last.is_warning and result.degrades:  # a new problem, which needs its own confirmation
+                    last = None
+                    self._failing_since[name].pop(subject, None)
                 since, since_wall_s = self._failing_since[name].setdefault(subject, (now, wall_s))
                 is_young = observer_elapsed_s(since, now) < self.precondition.confirm_s
                 self.is_confirming = self.is_confirming or is_young
@@ -100,7 +103,7 @@ class ResultTracker:
 def report_of(results: Iterable[Finding], tested_for: str) -> PreconditionReport:
     """Return what a node with these results tells the other nodes of a group."""
     ordered = sorted(
-        results, key=lambda result: (not result.defeats_failover, not result.member, not result.is_pending, not result.is_warning)
+        results, key=lambda result: (not result.defeats_failover, not result.is_pending, not result.is_warning, not result.member)
     )
     findings = [result for result in ordered if result.is_listed]
     links = {result.state for result in ordered if result.name == VIP_LINK}

@@ -33,7 +33,7 @@ from agent.configuration.model import Configuration
 from agent.decision.command import RejoinMode
 from agent.decision.lease import LeaseRecord, LeaseState, Position, Promotion
 from agent.decision.replication.durability import NO_STANDBY
-from agent.decision.view import RebuildProgress, ServiceState, ServiceView, Storage
+from agent.decision.view import Inventory, RebuildProgress, ServiceState, ServiceView, Storage
 from agent.engines.contract import LoginResults
 from agent.engines.instances import upstream_of
 from agent.engines.postgres.archive_audit import ArchiveAudit
@@ -184,6 +184,10 @@ class PostgresAdapter:
                 return await unusable_certificate(self._instance, session)
         except (ActionError, psycopg.Error):  # a restart may be the cure for a server that does not respond
             return ""
+
+    async def read_inventory(self) -> Inventory | None:
+        await self._inspection.refresh_inventory()
+        return self._inspection.inventory
 
     async def restart_primary(self, holding_clients: AbstractAsyncContextManager[None]) -> None:
         session = PostgresSession(self._instance)

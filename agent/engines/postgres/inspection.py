@@ -169,6 +169,16 @@ class Inspection:
                 self.inventory = replace(await self._read_inventory(connection, facts), settings_warning=settings_warning)
         return [_fault(str(found.cause), found.sentence) for found in maintenance_findings(maintenance)]
 
+    async def refresh_inventory(self) -> None:
+        """Read the inventory now, without the other examinations. After a failure, the last one remains."""
+        if (facts := self._facts) is None:
+            return
+        with contextlib.suppress(ActionError, ProbeFailed):
+            async with await connect(target_of(self._instance), Progress(RunLog())) as connection:
+                inventory = await self._read_inventory(connection, facts)
+            if self.inventory is not None:
+                self.inventory = replace(inventory, settings_warning=self.inventory.settings_warning)
+
     async def _read_inventory(self, connection: Connection, facts: PostgresFacts) -> Inventory:
         inventory = await read_inventory(connection, TIMEOUT_S, self._reader.minimum_settings if facts.in_recovery else None)
         has_old_binary = await in_thread(runs_old_binary, self._reader.server.main_pid(), (self._instance.bin_dir or Path()) / "postgres")

@@ -13,9 +13,10 @@ from pydantic import TypeAdapter
 
 from actions.postgres.files import ROLE_SETTINGS
 from actions.postgres.instance import SLOT_PREFIX
+from actions.postgres.managed_files import BEGIN, END
 from actions.postgres.minimum_settings import MINIMUM_SETTING_LABELS
 from agent.decision.settings import conceal, with_settings
-from agent.decision.view import Inventory
+from agent.decision.view import Inventory, RuleTraits
 from checks.postgres.client import Connection
 from checks.postgres.facts import query_json
 
@@ -36,15 +37,23 @@ NOT_COMPARED = frozenset(
 """Settings that quorate manages, or that identify one member."""
 
 # Rules for replication alone often differ by host, and the agent tests those logins directly. Options that hold a secret are left out.
-_INVENTORY = """
+_INVENTORY = f"""
+WITH block AS MATERIALIZED (
+  SELECT array_position(lines, '{BEGIN.strip()}') AS first, array_position(lines, '{END.strip()}') AS last
+  FROM string_to_array(encode(pg_read_binary_file(current_setting('hba_file')), 'escape'), chr(10)) AS lines)
 SELECT json_build_array(
   (SELECT coalesce(json_agg(json_build_array(slot_name, slot_type = 'logical') ORDER BY slot_name), '[]')
     FROM pg_replication_slots WHERE NOT temporary),
   (SELECT coalesce(json_agg(json_build_array(line_number, json_build_array(type, database, user_name, address, netmask, auth_method,
-      ARRAY(SELECT option FROM unnest(options) AS option WHERE option !~ '^(ldapbindpasswd|radiussecrets)='))::text)), '[]')
-    FROM pg_hba_file_rules WHERE line_number IS NOT NULL AND database IS DISTINCT FROM '{replication}')
+      ARRAY(SELECT option FROM unnest(options) AS option WHERE option !~ '^(ldapbindpasswd|radiussecrets)='))::text,
+      CASE WHEN netmask IS NULL OR netmask ~ '^(255[.]?|ffff:?)+$' THEN coalesce(address, 'localhost') ELSE '' END,
+      (auth_method = 'reject') IS TRUE,
+      (SELECT line_number BETWEEN first AND last FROM block) IS TRUE
+        AND (to_jsonb(rule) ->> 'file_name' = current_setting('hba_file')) IS NOT FALSE)), '[]')
+    FROM pg_hba_file_rules AS rule WHERE line_number IS NOT NULL AND database IS DISTINCT FROM '{{replication}}'),
+  current_setting('server_version_num')::int
 )::text
-"""
+"""  # noqa: S608 - made of constants
 _PENDING = "SELECT coalesce(json_agg(name ORDER BY name), '[]')::text FROM pg_settings WHERE pending_restart AND name !~ '^recovery_target'"
 # The flagged settings that a restart would not change: one that was added to the files and removed again, and a cluster_name that the
 # agent overrides, as it does unless `postgres.parameters` has one.
@@ -54,11 +63,11 @@ WHERE pending_restart AND source <> 'configuration file' AND NOT EXISTS (
   SELECT FROM pg_file_settings AS file WHERE lower(file.name) = lower(own.name)
     AND ((own.name, own.source) <> ('cluster_name', 'command line') OR file.sourcefile ~ '[.]quorate[.]conf$'))
 """
-# Each setting that is not at its default, and whether it is text. The agent's session and its start without the archive hide some of the
-# server's values, so those are taken from the files.
+# Each setting that is not at its default, whether it is text, and whether it comes from quorate.yaml. The agent's session and its start
+# without the archive hide some of the server's values, so those are taken from the files.
 _SETTINGS = """
-SELECT coalesce(json_agg(json_build_array(name, value, vartype = 'string')), '[]')::text FROM (
-  SELECT name, vartype, boot_val, CASE
+SELECT coalesce(json_agg(json_build_array(name, value, vartype = 'string', is_declared)), '[]')::text FROM (
+  SELECT name, vartype, boot_val, (sourcefile ~ '[.]quorate[.]conf$') IS TRUE AS is_declared, CASE
       WHEN source IN ('client', 'session', 'user', 'database', 'database user', 'global')
         OR (name, source) = ('restore_command', 'command line')
         THEN (SELECT file.setting FROM pg_file_settings AS file WHERE lower(file.name) = lower(own.name) ORDER BY seqno DESC LIMIT 1)
@@ -78,8 +87,8 @@ FROM pg_settings AS own WHERE name IN ({", ".join(f"'{name}'" for name in MINIMU
 """  # noqa: S608 - made of constants
 _MINIMUMS = TypeAdapter(list[tuple[str, int, bool, int]])
 _NAMES = TypeAdapter(list[str])
-_VALUES = TypeAdapter(list[tuple[str, str, bool]])
-_SLOTS_AND_RULES = TypeAdapter(tuple[list[tuple[str, bool]], list[tuple[int, str]]])
+_VALUES = TypeAdapter(list[tuple[str, str, bool, bool]])
+_SLOTS_AND_RULES = TypeAdapter(tuple[list[tuple[str, bool]], list[tuple[int, str, str, bool, bool]], int])
 
 
 async def read_inventory(connection: Connection, timeout_s: float, read_minimums: MinimumsReader | None = None) -> Inventory:
@@ -87,8 +96,11 @@ async def read_inventory(connection: Connection, timeout_s: float, read_minimums
 
     On a standby, `read_minimums` returns the values below which it cannot start.
     """
-    slots, rules = await query_json(connection, _INVENTORY, timeout_s, "Postgres", _SLOTS_AND_RULES)
+    slots, rows, version = await query_json(connection, _INVENTORY, timeout_s, "Postgres", _SLOTS_AND_RULES)
+    rules = [(line, text) for line, text, *_ in rows]
+    traits = tuple(RuleTraits(host and conceal(host), is_reject, is_declared) for _, _, host, is_reject, is_declared in rows)
     if len(rules) > MAX_RULES:
+        traits = ()
         rules[MAX_RULES - 1 :] = [(rules[MAX_RULES - 1][0], "".join(text for _, text in rules[MAX_RULES - 1 :]))]
     pending = await query_json(connection, _PENDING, timeout_s, "Postgres", _NAMES)  # first: reading pg_file_settings sets the flag too
     if pending:
@@ -108,6 +120,9 @@ async def read_inventory(connection: Connection, timeout_s: float, read_minimums
         logical_slots=tuple(name for name, is_logical in slots if is_logical)[:MAX_SLOTS],
         physical_slots=tuple(name for name, is_logical in slots if not is_logical and not name.startswith(SLOT_PREFIX))[:MAX_SLOTS],
         access_rules=tuple((line, hashlib.blake2s(text.encode(), digest_size=4).hexdigest()) for line, text in rules),
+        rule_traits=traits,
+        declared_settings=tuple(name for name, _, _, is_declared in values if is_declared),
+        server_version=divmod(version, 10_000),
     )
-    compared = {name: conceal(value) if is_text else value for name, value, is_text in values if name not in NOT_COMPARED}
+    compared = {name: conceal(value) if is_text else value for name, value, is_text, _ in values if name not in NOT_COMPARED}
     return with_settings(inventory, compared)

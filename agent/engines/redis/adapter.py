@@ -151,9 +151,9 @@ class RedisAdapter:
 
     async def _examine(self) -> None:
         if self._is_responding:
-            await self._read_inventory()
+            await self.read_inventory()
 
-    async def _read_inventory(self) -> None:
+    async def read_inventory(self) -> Inventory | None:
         inventory = await read_inventory(self._instance.local, self._peer_key_file)
         has_old_binary = await in_thread(runs_old_binary, self.main_pid(), self._instance.program)
         warning = "" if inventory is None else await self._resync.warning()
@@ -164,6 +164,7 @@ class RedisAdapter:
             inventory = replace(inventory, pending_restart=edits.pending, edits_problem=problem)
         self._inventory = None if inventory is None else replace(inventory, switchover_warning=warning, has_old_binary=has_old_binary)
         await self._certificates.reload_if_changed()
+        return self._inventory
 
     async def _watch_files(self) -> None:
         """Read the inventory again after an edit, because `restart --pending` may follow at once."""
@@ -219,12 +220,12 @@ class RedisAdapter:
             self._inventory_due.set()
 
     async def runtime_changes(self) -> RuntimeChanges:
-        await self._read_inventory()
+        await self.read_inventory()
         return await read_changes(self._instance)
 
     async def reapply(self, changes: RuntimeChanges) -> tuple[str, ...]:
         lost = await reapply(self._instance, changes)
-        await self._read_inventory()
+        await self.read_inventory()
         return lost
 
     async def stop(self, guard: Guard) -> Position | None:

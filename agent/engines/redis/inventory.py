@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import hmac
 import re
+from dataclasses import replace
 from itertools import groupby
 from pathlib import Path
 
@@ -28,6 +29,9 @@ COMPARED = (
 )
 TIMEOUT_S = 5.0
 MAX_USERS = 100
+MAX_PASSWORDS = 4
+DATA_FORMATS = {"redis": {(5, 0): 9, (7, 0): 10, (7, 2): 11, (7, 4): 12}, "valkey": {(7, 2): 11, (9, 0): 80}}
+"""The first release that writes each version of the RDB format."""
 IGNORED_RULES = frozenset({"sanitize-payload", "skip-sanitize-payload", "resetchannels", "alldbs"})
 """Whether Redis lists these depends on its version, and on how the user was created."""
 
@@ -38,6 +42,7 @@ async def read_inventory(address: Address, peer_key_file: Path | None) -> Invent
         async with asyncio.timeout(TIMEOUT_S), connected(address) as session:
             inventory = Inventory(redis=await read_access(session, await _read_key(peer_key_file)))
             try:
+                inventory = _with_info(inventory, str(await session.execute("INFO")))
                 reply = await session.execute("CONFIG", "GET", *COMPARED)
             except RedisRefused:
                 return inventory
@@ -46,6 +51,19 @@ async def read_inventory(address: Address, peer_key_file: Path | None) -> Invent
     if not isinstance(reply, list):
         return inventory
     return with_settings(inventory, {str(name): str(value) or '""' for name, value in zip(reply[::2], reply[1::2], strict=False)})
+
+
+def _with_info(inventory: Inventory, info: str) -> Inventory:
+    fields = dict(re.findall(r"^(\w+):(\S+)", info, re.MULTILINE))
+    product = "valkey" if "valkey_version" in fields else "redis"
+    version = tuple(map(int, re.findall(r"\d+", fields.get(f"{product}_version", ""))[:3]))
+    usage = (
+        ("maxmemory", int(fields.get("used_memory", 0))),
+        ("maxclients", int(fields.get("connected_clients", 0))),
+        ("databases", max(map(int, re.findall(r"^db(\d+):", info, re.MULTILINE)), default=0)),
+    )
+    data_format = max((number for first, number in DATA_FORMATS[product].items() if first <= version), default=0)
+    return replace(inventory, usage=usage, server_version=version, data_format=data_format)
 
 
 async def _read_key(file: Path | None) -> bytes | None:
@@ -89,7 +107,11 @@ def parse_user(line: str, key: bytes | None) -> AclUser:
     tokens = [token for token in rest.replace(" (", " ( ").split(" ") if token not in IGNORED_RULES]
     hashes = sorted(token for token in tokens if token.startswith("#"))
     rules = [sorted(run) for prefix, run in groupby(tokens, key=lambda token: token[:1]) if prefix != "#"]
-    return AclUser(single_line(name), _digest(rules), _digest((name, hashes), key) if key is not None and hashes else "")
+    user = AclUser(single_line(name), _digest(rules), _digest((name, hashes), key) if key is not None and hashes else "")
+    if "off" in tokens or "nopass" in tokens:
+        return replace(user, logins=() if "off" in tokens else ("nopass",))
+    logins = tuple("password" if key is None else _digest((name, entry), key) for entry in hashes)
+    return replace(user, logins=logins) if len(logins) <= MAX_PASSWORDS else user
 
 
 def _digest(value: object, key: bytes = b"") -> str:

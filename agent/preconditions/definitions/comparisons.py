@@ -1,21 +1,23 @@
-"""What replication does not copy, compared between the members, and what would delay a promotion. A difference may be intended."""
+"""What replication does not copy, compared between the members, and what would delay a promotion."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from dataclasses import replace
 
 from agent.decision.election.candidate import exclusion_by_settings, has_replay_backlog
 from agent.decision.election.quorum import is_fresh
-from agent.decision.settings import DIGEST_PREFIX
 from agent.decision.severity import Severity
 from agent.decision.sites import view_for_display
 from agent.decision.view import Inventory, LogicalSlots, MemberView, RedisAccess, View
-from agent.preconditions.definition import Context, Observation, Precondition, Scope, Test, failed, precondition, unknown
+from agent.preconditions.comparison import Comparison, observation_of
+from agent.preconditions.definition import Context, Observation, Precondition, ResultName, Scope, Test, failed, precondition, unknown
+from agent.reporting.differences import Pair, differences
 from agent.reporting.group_status import leadership
-from agent.reporting.inventories import different_modules, different_users, differing_settings, inventories, restart_reason
+from agent.reporting.inventories import inventories, restart_reason
 from agent.toolkit.text import size_text
 
-MAX_LISTED = 5
+_HARM = "A [harmful difference](#comparison-of-the-members) is critical."
 
 
 def _comparison(needs: Callable[[Context], object], *engines: str, consequence: str, remedy: str) -> Callable[[Test], Precondition]:
@@ -124,31 +126,6 @@ def physical_slots(context: Context) -> Iterator[Observation]:
             yield failed(slot, f"physical replication slot {slot} is lost if {without} is promoted")
 
 
-@_comparison(
-    _standby_inventories,
-    "postgres",
-    consequence="clients may be rejected after a failover",
-    remedy="Copy the rules to every member, and reload Postgres",
-)
-def same_pg_hba(context: Context) -> Iterator[Observation]:
-    """Every candidate has the primary's pg_hba.conf, apart from comments and rules for `replication` alone."""
-    leader, primary, others = _compared(context)
-    for name, other in others.items():
-        primary_digests, digests = ([digest for _, digest in inventory.access_rules] for inventory in (primary, other))
-        if primary_digests != digests:
-            unique_lines = (
-                (leader, [line for line, digest in primary.access_rules if digest not in digests]),
-                (name, [line for line, digest in other.access_rules if digest not in primary_digests]),
-            )
-            differences = "; ".join(f"only on {node}: {_format_line_numbers(lines)}" for node, lines in unique_lines if lines)
-            yield failed(name, f"pg_hba.conf differs between {leader} and {name} ({differences or 'the same rules in a different order'})")
-
-
-def _format_line_numbers(numbers: Sequence[int]) -> str:
-    more = f" and {len(numbers) - MAX_LISTED} more" if len(numbers) > MAX_LISTED else ""
-    return f"line{'s' if len(numbers) > 1 else ''} {', '.join(map(str, numbers[:MAX_LISTED]))}{more}"
-
-
 @_comparison(_inventories, "postgres", consequence="", remedy="")
 def settings_applied(context: Context) -> Iterator[Observation]:
     """Every member has [applied](operations.md#change-a-setting) `postgres.parameters` and `postgres.pg_hba`."""
@@ -170,44 +147,14 @@ def pending_restart(context: Context) -> Iterator[Observation]:
         yield failed(reason, sentence, remedy=f"Run `quorate restart {context.group_name} --pending`")
 
 
-@_comparison(
-    lambda context: len(_inventories(context)) > 1,
-    "postgres",
-    "redis",
-    consequence="a failover would change the server's behaviour",
-    remedy="Set the same value on every member",
-)
-def same_settings(context: Context) -> Iterator[Observation]:
-    """The members have the same [settings](#compared-settings)."""
-    members = _inventories(context)
-    differing = differing_settings(members)
-    names = list(differing)
-    for name in names[:MAX_LISTED]:
-        yield failed(name, f"{name} differs between members ({_format_values(differing[name])})")
-    if names[MAX_LISTED:]:
-        yield failed("more", f"more settings differ between members ({', '.join(names[MAX_LISTED:])})")
-    digests = {node: DIGEST_PREFIX + inventory.settings_digest for node, inventory in members.items() if inventory.settings_digest}
-    if not names and len(set(digests.values())) > 1:
-        yield failed("", f"settings differ between members ({_format_values(digests)})")
-
-
-def _format_values(by_node: Mapping[str, str]) -> str:
-    """Format a setting's values like `pg1, pg2: 4MB; pg3: default`. Digests are shown as `value 1`, `value 2`."""
-    nodes = {value: ", ".join(node for node in by_node if by_node[node] == value) for value in by_node.values()}
-    hidden = [value for value in nodes if value.startswith(DIGEST_PREFIX)]
-    return "; ".join(
-        f"{node_names}: {f'value {hidden.index(value) + 1}' if value in hidden else value}" for value, node_names in nodes.items()
-    )
-
-
-# ------------------------------------------------------------------ Redis, also under Sentinel
-
-
 @_comparison(lambda context: _compared(context)[0], "redis", consequence="", remedy="")
 def quick_resynchronisation(context: Context) -> Iterator[Observation]:
     """The former primary would need no long resynchronisation after a switchover."""
     if warning := _compared(context)[1].switchover_warning:
         yield failed("", warning)
+
+
+# ------------------------------------------------------------------ the comparison of the members
 
 
 def _access(context: Context) -> Mapping[str, RedisAccess]:
@@ -222,53 +169,70 @@ def _access(context: Context) -> Mapping[str, RedisAccess]:
     return access if len(access) > 1 else {}
 
 
-def _differences(context: Context, what: str, compare: Callable[[str, RedisAccess, str, RedisAccess], str]) -> Iterator[Observation]:
-    members = list(_access(context).items())
-    for name, replica in members[1:]:
-        leader, primary = members[0]
-        if differences := compare(leader, primary, name, replica):
-            yield failed(name, f"{what} differ between {leader} and {name} ({differences})")
-
-
-@_comparison(
-    _access,
-    "redis",
-    "sentinel",
-    consequence="a difference would go unnoticed",
-    remedy="Grant +info and `ACL LIST` to quorate's login on Redis",
-)
-def comparable_users(context: Context) -> Iterator[Observation]:
-    """The ACL users can be read through `redis.admin` or `sentinel.redis`, and their passwords can be compared."""
-    members = _access(context)
+def _incomparable_users(members: Mapping[str, RedisAccess]) -> Iterator[Observation]:
     if unread := [name for name, access in members.items() if access.problem]:
         first = members[unread[0]]
         subject = "ACL users and modules" if first.modules is None else "ACL users"
-        yield failed("users", f"cannot compare the {subject} of {', '.join(unread)} ({first.problem})")
+        remedy = "Grant +info and `ACL LIST` to quorate's login on Redis"
+        yield failed("users", f"cannot compare the {subject} of {', '.join(unread)} ({first.problem})", remedy=remedy)
     keys = {access.key_id for access in members.values() if access.key_id is not None}
     if "" in keys or len(keys) > 1:
         remedy = "Set api.peer_key_file to the same key on every member"
         yield failed("passwords", "cannot compare the passwords of ACL users", remedy=remedy)
 
 
-@_comparison(
-    _access,
-    "redis",
-    "sentinel",
-    consequence="clients may be rejected after a failover",
-    remedy="Run the same `ACL SETUSER` on every member, and save it with `ACL SAVE` or `CONFIG REWRITE`",
-)
-def same_users(context: Context) -> Iterator[Observation]:
-    """Every candidate has the primary's ACL users, which Redis does not replicate."""
-    yield from _differences(context, "ACL users", different_users)
+def _aspect(name: str, description: str, *engines: str) -> ResultName:
+    def applies(context: Context) -> bool:
+        return context.group.engine in engines and len(_inventories(context) or _access(context)) > 1
+
+    return ResultName(name, description, applies, Severity.WARNING, "status_warning")
 
 
-@_comparison(
-    _access,
-    "redis",
-    "sentinel",
-    consequence="commands or replication may fail after a failover",
-    remedy="Load the same modules on every member",
+def _is_compared(context: Context) -> bool:
+    return context.group.engine == "sentinel" or (context.group.engine != "service" and context.node in context.group.members)
+
+
+@precondition(
+    Scope.VOTER,
+    Severity.CRITICAL,
+    consequence="a failover would change the server's behaviour",
+    remedy="",
+    applies=_is_compared,
+    runs_while=lambda context: context.view or _access(context),
+    rules_out_successor=True,
+    needs_agent=True,
+    every_s=5.0,
+    names=(
+        _aspect("same_settings", f"Each member has the primary's settings. {_HARM}", "postgres", "redis"),
+        _aspect("same_version", f"No member has an older server than the primary. {_HARM}", "postgres", "redis"),
+        _aspect("same_pg_hba", f"Each candidate has the primary's rules in pg_hba.conf. {_HARM}", "postgres"),
+        _aspect("same_users", f"Each candidate has the primary's ACL users, which Redis does not replicate. {_HARM}", "redis", "sentinel"),
+        _aspect("same_modules", f"Each candidate has the primary's Redis modules, in the same versions. {_HARM}", "redis", "sentinel"),
+        _aspect(
+            "comparable_users",
+            "The ACL users can be read through `redis.admin` or `sentinel.redis`, and their passwords can be compared.",
+            "redis",
+            "sentinel",
+        ),
+        ResultName(
+            "postgres_writable",
+            "A candidate does not have `default_transaction_read_only = on`.",
+            lambda context: context.group.engine == "postgres" and context.is_standby and context.node in _inventories(context),
+        ),
+    ),
 )
-def same_modules(context: Context) -> Iterator[Observation]:
-    """Every candidate has the primary's Redis modules, in the same versions."""
-    yield from _differences(context, "modules", different_modules)
+async def same_members(context: Context) -> AsyncIterator[Observation]:
+    """The members agree in what replication does not copy."""
+    access = _access(context)
+    for observation in _incomparable_users(access):
+        yield replace(observation, name="comparable_users", member="", consequence="a difference would go unnoticed")
+    if context.group.engine == "sentinel":
+        servers = [(name, Inventory(redis=server)) for name, server in access.items()]
+        for name, replica in servers[1:]:
+            for entry in differences(Pair(*servers[0], name, replica)):
+                yield replace(observation_of(entry, name), severity=Severity.WARNING, member="")
+        return
+    if "comparison" not in context.memory:
+        context.memory["comparison"] = Comparison(context)
+    for observation in await context.memory["comparison"].run():
+        yield observation

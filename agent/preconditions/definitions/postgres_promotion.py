@@ -19,31 +19,7 @@ from agent.preconditions.definition import Context, Observation, Scope, failed, 
 from agent.preconditions.local_postgres import local_postgres
 from agent.toolkit.text import reason_of
 
-_READ_ONLY_QUERY = """
-SELECT sourcefile FROM pg_settings
-WHERE name = 'default_transaction_read_only' AND reset_val = 'on' AND source = 'configuration file' AND pg_is_in_recovery()
-"""
 _FORBIDDEN_FUNCTIONS_QUERY = "SELECT name FROM unnest(%s::text[]) AS name WHERE NOT has_function_privilege(%s::name, name, 'EXECUTE')"
-
-
-@precondition(
-    Scope.MEMBER,
-    Severity.CRITICAL,
-    consequence="it would refuse writes after its promotion",
-    remedy="Remove the setting, and reload Postgres. A standby is read-only without it",
-    runs_while=lambda context: context.agent is None or context.is_standby,
-    rules_out_successor=True,
-    every_s=30.0,
-)
-async def postgres_writable(context: Context) -> AsyncIterator[Observation]:
-    """A standby does not have `default_transaction_read_only = on`."""
-    try:
-        rows = await _local_rows(context, _READ_ONLY_QUERY)
-    except (ActionError, psycopg.Error) as error:
-        yield unknown("", f"cannot read the settings of {context.node}: {error_summary(error)}")
-        return
-    for (file,) in rows:
-        yield failed("", f"{context.node} has default_transaction_read_only = on in {file}")
 
 
 @precondition(

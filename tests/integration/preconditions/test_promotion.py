@@ -11,12 +11,11 @@ import pytest
 from agent.configuration.loader import parse
 from agent.preconditions import testing
 from agent.preconditions.definition import Context
-from agent.preconditions.definitions.postgres_promotion import data_directory_mode, postgres_writable, rewind_privileges
+from agent.preconditions.definitions.postgres_promotion import data_directory_mode, rewind_privileges
 from agent.preconditions.definitions.promotion import data_disk, remote_fence
 from agent.preconditions.definitions.redis_promotion import redis_commands
 from agent.toolkit.clock import SystemClock
 from tests.plugins.left_out import left_out, require_part
-from tests.polling import eventually
 from tests.servers.redis import RedisServer
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]
@@ -69,18 +68,6 @@ async def test_a_forbidden_redis_command_is_named_and_none_is_executed() -> None
         server.do("ACL", "SETUSER", "default", "+replicaof")
         assert await run() == {"": "passed"}
         assert "cmdstat_replicaof:calls=0" in server.do("INFO", "commandstats")
-
-
-async def test_a_standby_that_would_stay_read_only_is_named(postgres, make_postgres) -> None:
-    standby = make_postgres()
-    standby.base_backup_from(postgres)
-    standby.start()
-    run = make_test(postgres_writable, "postgres", postgres_section(standby))
-    for value, state in (("on", "failed"), ("off", "passed")):
-        standby.psql(f"ALTER SYSTEM SET default_transaction_read_only = {value}")
-        standby.psql("SELECT pg_reload_conf()")
-        eventually(lambda value=value: standby.psql("SHOW default_transaction_read_only") == value)
-        assert await run() == {"": state}
 
 
 def postgres_section(server, **keys):

@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from types import SimpleNamespace
 from typing import cast
 
 from agent.configuration.model import Configuration
+from agent.decision.election.quorum import is_fresh
 from agent.decision.findings import Finding
 from agent.decision.severity import Severity
-from agent.decision.view import Inventory, MemberView, View
+from agent.decision.view import Inventory, MemberView, ServiceState, ServiceView, View
 from agent.preconditions import testing
 from agent.preconditions.catalogue import all_preconditions, applicable
 from agent.preconditions.definition import Context, Observation, RunningAgent, Scope
+from agent.preconditions.definitions.comparisons import same_members
 from tests.unit.agent.reporting.samples import ManualClock, leading_view
 
 
@@ -41,12 +45,18 @@ def comparison_results(engine: str, members: Mapping[str, MemberView] | None, se
     view = view if members is None else replace(view, members=members)
     parts = SimpleNamespace(groups={"g": SimpleNamespace(view=view)}, sentinel_groups={} if sentinel is None else {"g": sentinel})
     document = {"coordination": {"consul": {}}, "nodes": {"pg1": {}}, "groups": {"g": {"engine": engine, "members": {"pg1": {}}}}}
+    document["state_dir"] = "/dev/null/nowhere"
     context = Context(Configuration.model_validate(document), "pg1", ManualClock(), "g", cast("RunningAgent", SimpleNamespace(parts=parts)))
     testers = [
         testing.Tester(entry, context) for entry in all_preconditions() if entry.scope is Scope.COMPARISON and entry.applies(context)
     ]
     for tester in testers:
         tester.compare()
+    if (standby := view.members.get("pg2")) is not None and is_fresh(standby, view.group.renew_s, context.clock.now()):
+        parts.groups["g"].view = replace(view, node="pg2", service=ServiceView(ServiceState.STANDBY, inventory=standby.inventory))
+    testers.append(testing.Tester(same_members, replace(context, node="pg2")))
+    with ThreadPoolExecutor() as pool:  # the caller may be on an event loop
+        pool.submit(asyncio.run, testers[-1].run(counts_at_once=True)).result()
     return [result for tester in testers for result in tester.results]
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from agent.decision.settings import MAX_SETTINGS, for_heartbeat, with_settings
 from agent.decision.view import Inventory, LogicalSlots
-from agent.preconditions.definitions.comparisons import MAX_LISTED
+from agent.reporting.differences import MAX_LISTED
 from tests.unit.agent.preconditions.running import compare_inventories, comparison_results, comparisons
 from tests.unit.agent.reporting.samples import NOW, leading_view
 

@@ -186,3 +186,9 @@ async def test_each_name_of_one_test_has_its_own_results_confirmation_and_accept
     assert await run(11, BROKEN, BROKEN.named("speed")) == [("link", "critical", "failed"), ("speed", "warning", "unknown")]
     assert await run(12, OSError()) == [("link", "critical", "unknown"), ("speed", "warning", "unknown")]
     assert await run(22, BROKEN.named("speed")) == [("link", "critical", "passed"), ("speed", "warning", "accepted")]
+
+
+async def test_a_warning_that_becomes_critical_is_confirmed_again() -> None:
+    rig = Rig()
+    await rig.run(0, replace(BROKEN, severity=Severity.WARNING), counts_at_once=True)
+    assert [await rig.run(at_s, BROKEN) for at_s in (100, 111)] == [[("eth1", "unknown")], [("eth1", "failed")]]

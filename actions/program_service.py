@@ -8,7 +8,9 @@ from __future__ import annotations
 
 import asyncio
 import os
+import signal
 import subprocess
+from collections.abc import Callable
 from pathlib import Path
 
 from actions.base import ActionError, ActionTimeout
@@ -29,11 +31,16 @@ def privileges_for(os_user: str | None) -> Credentials:
     return {} if privileges["user"] == os.geteuid() else privileges
 
 
-def start_program(program: tuple[str, ...], directory: Path, log_file: Path, privileges: Credentials) -> subprocess.Popen[bytes]:
-    """Start a program and leave it running. The caller must reap it. Raises ActionError if it cannot be started."""
+def start_program(
+    program: tuple[str, ...], directory: Path, log_file: Path, privileges: Credentials, is_wanted: Callable[[], bool] = lambda: True
+) -> subprocess.Popen[bytes]:
+    """Start a program and leave it running. The caller must reap it. Raises ActionError if it cannot be started.
+
+    A stalled disk can delay the start until after a fence. The program is therefore killed at once unless it `is_wanted` still.
+    """
     try:
         with log_file.open("ab") as log:
-            return subprocess.Popen(
+            child = subprocess.Popen(
                 program,
                 stdin=subprocess.DEVNULL,
                 stdout=log,
@@ -45,6 +52,10 @@ def start_program(program: tuple[str, ...], directory: Path, log_file: Path, pri
             )
     except OSError as error:
         raise ActionError(f"cannot run {program[0]}: {error.strerror} ({error.filename})") from None
+    if not is_wanted():
+        os.killpg(child.pid, signal.SIGKILL)
+        child.wait()
+    return child
 
 
 async def run_service_command(command: tuple[str, ...], timeout_s: float, privileges: Credentials) -> None:

@@ -126,7 +126,7 @@ class Promote(PostgresAction[PromotionResult]):
         self._is_requested = True
         self._timeout_reason = "replay of the received WAL did not finish"
         stop = threading.Event()
-        sealing = asyncio.ensure_future(in_thread(files.reseal_when_removed, self.instance.data_dir, stop))
+        sealing = in_thread(files.reseal_when_removed, self.instance.data_dir, stop)
         try:
             await with_deadline(
                 connection, fetch(connection, "SELECT pg_wal_replay_resume(), pg_promote(false)"), self.instance.query_timeout_s

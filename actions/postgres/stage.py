@@ -389,7 +389,7 @@ class Stage:
         await self.close()
         await in_thread(remove_stale_locks, data_dir, self.directory, PORT)
         options = (f"--{name}={value}" for name, value in {**settings, "config_file": self.instance.config_file}.items())
-        starting = asyncio.ensure_future(in_thread(launch, self.instance, "postgres", "-D", str(data_dir), *options))
+        starting = in_thread(launch, self.instance, "postgres", "-D", str(data_dir), *options)
         try:
             server = await asyncio.shield(starting)
         except asyncio.CancelledError:

@@ -52,7 +52,7 @@ class Cluster:
 
     async def prepare(self) -> None:
         """Create a Postgres cluster and two copies of it, all stopped and sealed, and write the configuration file."""
-        self._preparing = asyncio.ensure_future(in_thread(self._create_servers))
+        self._preparing = in_thread(self._create_servers)
         await asyncio.shield(self._preparing)
         self._write_configuration()
 

@@ -154,10 +154,10 @@ class RedisReader:
             self._aof.record_position(facts, entry.timeline)
         members = await members_at((replica.address for replica in facts.replicas), self._nodes)
         view = self._view_of(facts, files, members)
-        unwell = await self._acl_probe.denied_command(process, timeout_s) or sync_problem
+        unhealthy_reason = await self._acl_probe.denied_command(process, timeout_s) or sync_problem
         cause, refusal = await write_refusal(self._connection.execute, facts, timeout_s)
         view = replace(view, last_write_wall_s=self._last_received_wall_s(process, facts))
-        return replace(view, unhealthy_reason=unwell, write_refusal=refusal, refusal_cause=cause)
+        return replace(view, unhealthy_reason=unhealthy_reason, write_refusal=refusal, refusal_cause=cause)
 
     def _last_received_wall_s(self, process: Process, facts: RedisFacts) -> float | None:
         """Return when this replica last received data from its primary, in whole seconds. Redis reports that only while the link is up."""

@@ -21,7 +21,7 @@ from pathlib import Path
 
 import structlog
 
-from actions.base import ActionError, Guard
+from actions.base import ActionError, ActionTooLate, Guard
 from actions.program_service import privileges_for, run_service_command, start_program, wait_for_port
 from agent.configuration.engine_section import service_of
 from agent.configuration.model import Configuration
@@ -147,13 +147,13 @@ class ServiceAdapter:
         inactive_state = ServiceState.STANDBY if self._is_ready else ServiceState.DOWN
         state = ServiceState.PRIMARY if is_active else inactive_state
         container_problem = "" if self._container is None else self._container.problem(is_active=is_active)
-        unwell = self._start_error or container_problem or self._health.problem(self._clock.now(), is_active=is_active)
+        unhealthy_reason = self._start_error or container_problem or self._health.problem(self._clock.now(), is_active=is_active)
         return ServiceView(
             state,
             position=FIXED_POSITION,
             sealed=True,  # only an agent that holds the lease activates it
-            unhealthy_reason=unwell,
-            write_refusal=unwell if is_active else "",
+            unhealthy_reason=unhealthy_reason,
+            write_refusal=unhealthy_reason if is_active else "",
         )
 
     @property
@@ -177,9 +177,9 @@ class ServiceAdapter:
         if (target := self._target) is None:
             return ()
         exited = [child for child in self._children if child.poll() is not None]
-        self._children = [child for child in self._children if child not in exited]
-        known = (*self._known_processes, *with_start_times(tuple(child.pid for child in self._children)))
+        known = (*self._known_processes, *with_start_times(tuple(child.pid for child in self._children if child not in exited)))
         pids, has_moved, real_path = await self._disk.read(partial(in_thread, _scan, target, known), timeout_s)
+        self._children = [child for child in self._children if child not in exited]
         self.data_dir = self.data_dir and real_path
         if not pids and not self._is_everywhere and target.kind == TargetKind.FOLDER:
             has_daemonised = self._has_just_started() and any(child.returncode == 0 for child in exited)  # it went into the background
@@ -224,7 +224,7 @@ class ServiceAdapter:
                 log.warning("unit.starts_without_lease", reason=reason)
         if self._is_everywhere and not await self._is_running():
             await guard.step("start")
-            await self._start()
+            await self._start(guard)
         self._is_ready = True
 
     async def stop(self, guard: Guard) -> Position | None:
@@ -273,7 +273,9 @@ class ServiceAdapter:
         else:
             self._started_at = self._clock.now()
             try:
-                await self._start()
+                await self._start(guard)
+            except ActionTooLate:
+                raise
             except ActionError as error:
                 self._health.record_start_failure(self._clock.now(), str(error))
                 raise
@@ -318,12 +320,14 @@ class ServiceAdapter:
         with contextlib.suppress(OSError, JobTimeout):  # a restarted agent then fences once more than necessary
             await self._marker_writer.run(lambda _: self._marker.unlink(), MARKER_TIMEOUT_S)
 
-    async def _start(self) -> None:
+    async def _start(self, guard: Guard) -> None:
         """Start the service, and wait until it runs and accepts connections on its port, if it has one. Raises ActionError."""
         section = self._section
+        started_at = self._started_at
         credentials = await in_thread(self._credentials)
+        guard.permit()
         if section.unit is not None:
-            await self._start_unit(section.unit)
+            await self._start_unit(section.unit, guard)
         elif self._container is not None:
             await self._container.start(section.start_timeout)
         elif section.start is not None:
@@ -331,7 +335,8 @@ class ServiceAdapter:
         elif section.program is not None:
             assert section.directory is not None
             log_file = await in_thread(log_of, section.directory)
-            self._children.append(await in_thread(start_program, section.program, section.directory, log_file, credentials))
+            arguments = section.program, section.directory, log_file, credentials
+            self._children.append(await in_thread(start_program, *arguments, lambda: self._started_at is started_at))
         else:
             raise ActionError("the service is not running, and no way to start it is configured")
         if not await self._wait_until_running():
@@ -343,7 +348,7 @@ class ServiceAdapter:
                 raise ActionError("the service was started but has exited")
         self._health.record_start(self._clock.now())
 
-    async def _start_unit(self, unit: str) -> None:
+    async def _start_unit(self, unit: str, guard: Guard) -> None:
         command = ("systemctl", "start", unit)
         if self._is_everywhere:
             await run_service_command(command, self._section.start_timeout, {})
@@ -352,6 +357,7 @@ class ServiceAdapter:
             raise ActionError("systemd is not responding")  # no start was requested, so none can be pending
         await self._write_marker(self._section.start_timeout)
         try:
+            guard.permit()
             await run_service_command(command, self._section.start_timeout, {})
         except BaseException:  # this includes cancellation by a fence
             self._has_pending_start = True
@@ -363,9 +369,8 @@ class ServiceAdapter:
         try:
             await run_service_command(("systemctl", "stop", unit), self._section.stop_timeout, {})
         except ActionError:
-            if not self._has_pending_start or await in_thread(
-                has_pending_start, unit
-            ):  # a user who may not stop it could not start it either
+            # A user who may not stop it could not start it either.
+            if not self._has_pending_start or await in_thread(has_pending_start, unit):
                 raise
         await self._clear_pending_start()
 

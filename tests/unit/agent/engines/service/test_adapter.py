@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import os
 import signal
@@ -11,17 +12,19 @@ from pathlib import Path
 import pytest
 
 from actions.base import ActionError, ActionTooLate, Guard
+from actions.program_service import start_program
 from agent.configuration.sections.instances import Service as ServiceSection
 from agent.decision.view import ServiceState, ServiceView
 from agent.engines.contract import SupportsHealthChecks
 from agent.engines.service.adapter import ServiceAdapter
 from agent.engines.service.processes import target_of
 from agent.engines.service.rules import FIXED_POSITION
+from agent.toolkit.waiting import cancel_and_wait
 from agent.watchdog.deadline import TargetKind
 from agent.watchdog.targets import pids_of
 from checks.base import Status
 from tests.plugins.steady_clock import LoopClock
-from tests.polling import eventually
+from tests.polling import eventually, eventually_async
 
 
 async def _ignore_step(_: str) -> None:
@@ -90,15 +93,36 @@ async def test_restarted_agent_finds_the_running_service(tmp_path: Path, adapter
 
 async def test_service_is_killed_if_the_permission_expires_during_promotion(tmp_path: Path, adapters: list[ServiceAdapter]) -> None:
     service = make_adapter(tmp_path, adapters, "leader")
-    permit_calls = []
 
     def permit() -> None:
-        permit_calls.append(1)
-        if len(permit_calls) > 1:
+        if service.main_pid() is not None:
             raise ActionTooLate("the lease ran out")
 
     with pytest.raises(ActionTooLate):
         await service.promote(None, (), Guard(permit, _ignore_step))
+    assert pids_of(service.target) == ()
+
+
+async def test_singleton_whose_start_is_delayed_until_after_the_fence_is_killed(tmp_path, adapters, monkeypatch) -> None:
+    service = make_adapter(tmp_path, adapters, "leader")
+    log = tmp_path / "own.quorate.log"
+    os.mkfifo(log)  # opening it blocks, as on a stalled disk
+    steps = []
+
+    def start(*arguments):
+        steps.append("begun")
+        try:
+            return start_program(*arguments)
+        finally:
+            steps.append("ended")
+
+    monkeypatch.setattr("agent.engines.service.adapter.start_program", start)
+    promotion = asyncio.create_task(service.promote(None, (), GUARD))
+    await eventually_async(lambda: steps == ["begun"])
+    await cancel_and_wait(promotion)
+    await service.fence(GUARD)
+    with log.open("rb"):
+        await eventually_async(lambda: steps == ["begun", "ended"])
     assert pids_of(service.target) == ()
 
 

@@ -328,9 +328,9 @@ class GroupRuntimeState:
             observed = replace(observed, position=final_position)
         observed = with_signs_of_life(previous, observed, now)
         self.failure = after_poll(self.failure, previous, observed, now, replicates=ENGINES[self.group.engine].has_data)
-        observed = replace(observed, restart_reason=observed.restart_reason or self.restart_reason)
         self.service = replace(
             observed,
+            restart_reason=observed.restart_reason or self.restart_reason,
             polled_at=now,
             since=since,
             was_primary_before_bootstrap=self.took_writes,

@@ -22,7 +22,8 @@ T = TypeVar("T")
 FileSignature = tuple[tuple[int, ...] | None, ...]
 """The metadata of the files, which changes whenever one of them does."""
 
-WATCH_INTERVAL_S = 0.5
+WATCH_INTERVAL_S = 1.0
+CATCH_UP_TIMEOUT_S = 0.5
 
 _FILES: weakref.WeakValueDictionary[int, ReloadingFile[Any]] = weakref.WeakValueDictionary()
 _WATCHERS: set[object] = set()
@@ -90,7 +91,7 @@ class ReloadingFile(Generic[T]):
     async def catch_up(self) -> None:
         """Read the files now if they have changed, unless their disk is too slow."""
         with contextlib.suppress(OSError):  # which includes the timeout
-            await asyncio.wait_for(in_thread(self._read), WATCH_INTERVAL_S)
+            await asyncio.wait_for(in_thread(self._read), CATCH_UP_TIMEOUT_S)
 
     def refresh(self) -> None:
         """Read the files if they have changed, unless an earlier refresh is still waiting for their disk. Blocks."""

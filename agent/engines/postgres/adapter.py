@@ -118,19 +118,23 @@ class PostgresAdapter:
         view = await self._reader.read(timeout_s)
         if (files := self._reader.files) is not None:
             self.data_dir = files.real_data_dir
-            view = replace(view, storage=self._meter.storage(files.free_bytes))
         self._inspection.observe(view)
         self._upkeep.observe(view)
         self._logical_slots.observe(view)
         gap = self._audit.gap(view)
         stuck_reason = self._stuck_start.reason(view, self._group_history() if view.state is ServiceState.STARTING else UNKNOWN_GROUP)
-        archived_timeline = max(self._inspection.archived_timeline, self._backed_up_timeline)
-        view = replace(view, restart_reason=view.restart_reason or stuck_reason, archived_timeline=archived_timeline)
-        rebuild = None if self._rejoining is None else RebuildProgress(*self._rejoining.progress())
-        view = replace(view, rebuild=rebuild)
-        has_unprotected_commits = view.has_unprotected_commits or self._commit_settings.has_unprotected_commits
-        view = replace(view, logical_slots=self._logical_slots.state, has_unprotected_commits=has_unprotected_commits)
-        return replace(view, inventory=self._inspection.inventory, archive_gap=gap, findings=self._inspection.findings(gap))
+        return replace(
+            view,
+            storage=view.storage if files is None else self._meter.storage(files.free_bytes),
+            restart_reason=view.restart_reason or stuck_reason,
+            archived_timeline=max(self._inspection.archived_timeline, self._backed_up_timeline),
+            rebuild=None if self._rejoining is None else RebuildProgress(*self._rejoining.progress()),
+            logical_slots=self._logical_slots.state,
+            has_unprotected_commits=view.has_unprotected_commits or self._commit_settings.has_unprotected_commits,
+            inventory=self._inspection.inventory,
+            archive_gap=gap,
+            findings=self._inspection.findings(gap),
+        )
 
     def start_upkeep(self) -> None:
         measuring = repeat(self._meter.measure, "measure the data")

@@ -28,7 +28,8 @@ class ProcessIdentity:
 
 def stat_fields(pid: int | str) -> list[bytes]:
     """Return the fields of /proc/PID/stat after the command name, which may contain any character. Raises OSError."""
-    return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
+    with open(f"/proc/{pid}/stat", "rb", buffering=0) as file:  # noqa: PTH123 - each poll reads several, and a Path doubles the cost
+        return file.read(4096).rpartition(b")")[2].split()
 
 
 def cpu_time_s(fields: list[bytes]) -> float:

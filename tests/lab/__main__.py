@@ -130,9 +130,11 @@ def _print_outcome(outcome: runner.Outcome, arguments: argparse.Namespace) -> in
 def format_outcome(outcome: runner.Outcome) -> str:
     """Format the timeline and then the figures as text."""
     lines = [f"{entry['at_s']:9.3f}  {entry['what']}" for entry in outcome.timeline]
-    figures = {key: value for key, value in outcome.as_json().items() if key not in {"timeline", "failed", "outages_s"}}
+    figures = {key: value for key, value in outcome.as_json().items() if key not in {"timeline", "failed", "outages_s", "downtimes"}}
     lines += ["", *(f"{key:<23}{value}" for key, value in figures.items())]
     lines += [f"outage_s of {phase:<43} {value}" for phase, value in outcome.outages_s.items()]
+    for name, comparisons in outcome.downtimes.items():
+        lines += [f"downtime at {each.start_s} s: client {each.client_s} s, {name} {each.reported_s} s" for each in comparisons or ()]
     lines += [f"FAILED: {sentence}" for sentence in outcome.failed]
     return "\n".join(lines)
 

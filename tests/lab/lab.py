@@ -24,7 +24,9 @@ from typing import Any, Self
 
 import yaml
 
+from agent.configuration.engine_section import sentinel_of
 from agent.configuration.loader import load
+from agent.configuration.model import Configuration
 from agent.toolkit.errors import ConfigurationError
 from tests.install import needs
 from tests.lab import busy
@@ -134,6 +136,8 @@ class Lab:
             disks.mount_small(self.directory, MEMORY_BYTES, 0o755)
         self.hosts: dict[str, LabHost] = {}
         self.other_groups: list[RunningGroup] = []
+        self.renew_s: float
+        """The period in which the agents observe the primary."""
         self.client: Client
         self.endpoints: DnsEndpoints
         self.observer: Observer
@@ -324,7 +328,8 @@ class Lab:
                 other_configs=other_keys,
             )
             host.config_file.write_text(yaml.safe_dump(tree | channels, sort_keys=False), encoding="utf-8")
-        self._check_configuration(next(iter(self.hosts.values())).config_file)
+        group = self._load_configuration(next(iter(self.hosts.values())).config_file).groups[GROUP]
+        self.renew_s = sentinel_of(group).every if group.has_external_failover else group.lease.renew
 
     def _start_cloud(self) -> ConfigTree | None:
         routing = self.scenario.routing
@@ -344,10 +349,10 @@ class Lab:
         return pager.read_notifications(self.directory / NOTIFICATIONS)
 
     @staticmethod
-    def _check_configuration(file: Path) -> None:
+    def _load_configuration(file: Path) -> Configuration:
         """Raise InvalidScenario with quorate's messages if the configuration is invalid, since that is a mistake in the scenario."""
         try:
-            load(file, {})
+            return load(file, {})
         except ConfigurationError as error:
             raise InvalidScenario(tuple(f"group: {line.removeprefix(f'{file}:')}" for line in str(error).splitlines())) from None
 

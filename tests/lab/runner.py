@@ -20,6 +20,7 @@ from tests.lab.measurement.processes import TimelineEntry
 from tests.lab.measurement.status_recorder import reported_outage_s
 from tests.lab.network import LabFailed
 from tests.lab.other_groups import RunningGroup
+from tests.lab.reported_downtime import Downtimes, check_downtimes, read_downtimes
 from tests.lab.scenario import GROUP, TAIL_S, Expect, Scenario
 from tests.lab.steps import FENCING_FAULTS, Event, Step
 
@@ -27,6 +28,7 @@ BLIND_S_MAX = 1.0
 BLIND_SHARE = 0.05
 """A sampler that is blind for longer than both BLIND_S_MAX and this share of the run may have missed something."""
 READ_BACK_TIMEOUT_S = 30.0
+REPORT_TIMEOUT_S = 10.0
 POLL_INTERVAL_S = 0.25
 EVENT_TIMEOUT_S = 30.0
 """The run fails if the event that a step waits for takes longer than this."""
@@ -84,11 +86,8 @@ class Outcome:
     notified_after_s: float | None = None
     other_groups: dict[str, GroupOutcome] = field(default_factory=dict)
     told_outage_s: float | None = None
-    """The outage as the agents reported it while it lasted. `history_outage_s` is that of the last entry in their history.
-
-    Both are measured only if an expectation uses them.
-    """
-    history_outage_s: float | None = None
+    """The outage as the agents reported it while it lasted. It is measured only if an expectation uses it."""
+    downtimes: Downtimes = field(default_factory=dict)
     alerts: list[str] = field(default_factory=list)
     alerted_after_s: float | None = None
     """The time from the last acknowledged write to the first critical alert."""
@@ -243,6 +242,7 @@ def _fill_outcome(lab: Lab, outcome: Outcome, start_ns: int, first_step_ns: int,
     end_ns = now_ns()
     outcome.all_streaming = _wait_until_settled(lab, first_step_ns, end_ns)
     lab.note("the end: the client stops")
+    stopped_ns = now_ns()
     for client in lab.clients:
         client.stop()
     ledger = lab.client.ledger()
@@ -281,14 +281,24 @@ def _fill_outcome(lab: Lab, outcome: Outcome, start_ns: int, first_step_ns: int,
     if lab.status_recorder is not None:
         lab.status_recorder.stop()
         outcome.told_outage_s = round(reported_outage_s(lab.status_recorder.samples, first_step_ns, end_ns), 3)
-        outcome.history_outage_s = lab.status_recorder.history_outage_s()
     if lab.alert_recorder is not None:
         lab.alert_recorder.stop()
         outcome.alerts = sorted(lab.alert_recorder.fired)
         outcome.alerted_after_s = measures.alerted_after_s(ledger, lab.alert_recorder.fired.values())
+    _fill_downtimes(lab, outcome, start_ns, stopped_ns)
     outcome.timeline = build_timeline(lab, samples, start_ns)
     outcome.failed = [*timeouts, *lab.script_failures, *check_expectations(lab.scenario, outcome)]
     outcome.ok = not outcome.failed
+
+
+def _fill_downtimes(lab: Lab, outcome: Outcome, start_ns: int, end_ns: int) -> None:
+    """Read the reported downtimes. If they differ from the client's, read again, because the last entry may not be written yet."""
+    deadline_ns = now_ns() + int(REPORT_TIMEOUT_S * 1e9)
+    while True:
+        outcome.downtimes = read_downtimes(lab, start_ns, end_ns)
+        if not any(check_downtimes(lab.scenario.expect, outcome.downtimes)) or now_ns() > deadline_ns:
+            return
+        time.sleep(POLL_INTERVAL_S)
 
 
 def _read_other_group(lab: Lab, group: RunningGroup, end_ns: int) -> GroupOutcome:
@@ -381,6 +391,7 @@ def check_expectations(scenario: Scenario, outcome: Outcome) -> list[str]:
         elif limit is not None and value is not None and value > limit:
             failed.append(f"{figure}: {value:g}, at most {limit:g} expected")
     failed += _check_required_events(expect, outcome)
+    failed += check_downtimes(expect, outcome.downtimes)
     for phase, limits in expect.phases.items():
         recovery_s = outcome.recoveries_s.get(phase)
         if limits.recovery_s_max is not None and (recovery_s is None or recovery_s > limits.recovery_s_max):
@@ -424,10 +435,9 @@ def _check_required_events(expect: Expect, outcome: Outcome) -> Iterator[str]:
     for figure, minimum in (("outage_s", expect.outage_s_min), ("crashes", expect.crashes_min)):
         if minimum is not None and getattr(outcome, figure) < minimum:
             yield f"{figure}: {getattr(outcome, figure):g}, at least {minimum:g} expected"
-    for figure in ("told_outage_s", "history_outage_s") if expect.told_off_s_max is not None else ():
-        value = getattr(outcome, figure)
-        if value is None or abs(value - outcome.outage_s) > expect.told_off_s_max:
-            yield f"{figure}: {value}, and the client was without writes for {outcome.outage_s:g} s"
+    told_s = outcome.told_outage_s
+    if expect.told_off_s_max is not None and (told_s is None or abs(told_s - outcome.outage_s) > expect.told_off_s_max):
+        yield f"told_outage_s: {told_s}, and the client was without writes for {outcome.outage_s:g} s"
     if expect.critical_alerts is not None and set(expect.critical_alerts) != set(outcome.alerts):
         yield f"alerts: {outcome.alerts}, {list(expect.critical_alerts)} expected"
     for figure in ("leader_changes", "all_streaming", "coordinator_elections", "failsafe_periods"):

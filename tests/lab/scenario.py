@@ -135,8 +135,12 @@ class PhaseLimits(StrictModel):
 
 
 class Expect(StrictModel):
-    """The conditions for a run to pass. A key that is omitted is not checked."""
+    """The conditions for a run to pass. A key that is omitted is not checked, but the reported downtime always is."""
 
+    downtime_differs: str = ""
+    """Why neither `history` nor `uptime` can report the downtime that this scenario's client has."""
+    history_differs: str = ""
+    """The same for `history` alone."""
     outage_s_max: float | None = None
     outage_s_min: float | None = None
     outage_s_over_coordinator_max: float | None = None

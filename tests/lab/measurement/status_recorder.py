@@ -1,6 +1,6 @@
 """Records what the agents report about an outage, to compare it with what the client saw.
 
-An operator who is paged relies on the status page and the history, so they must be accurate.
+An operator who is paged relies on the status page, so it must be accurate.
 """
 
 from __future__ import annotations
@@ -32,7 +32,6 @@ class StatusRecorder:
 
     def __init__(self, observer: Observer, urls: Mapping[str, str], token_file: Path, group: str) -> None:
         self._observer = observer
-        self._urls = urls
         self._token_file = token_file
         self._group = group
         self._stopped = threading.Event()
@@ -60,11 +59,6 @@ class StatusRecorder:
     def _get_json(self, url: str) -> object:
         status, text = self._observer.request(url, timeout_s=REQUEST_TIMEOUT_S, bearer=self._token)
         return json.loads(text) if status == 200 else None
-
-    def history_outage_s(self) -> float | None:
-        """Return the outage of the last leader change according to the history, or None if no agent returns a history."""
-        entries = next((history for url in self._urls.values() if (history := self._get_json(f"{url}/api/v1/history/{self._group}"))), None)
-        return float(entries[-1]["duration_s"]) if isinstance(entries, list) else None
 
 
 def reported_outage_s(samples: Iterable[StatusSample], from_ns: int, end_ns: int) -> float:

@@ -1,0 +1,77 @@
+"""Asks the agents at the end of a run which outages they have recorded, and compares them with the client's."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Any
+
+from tests.lab.group_file import API_PORT
+from tests.lab.lab import Lab
+from tests.lab.measurement.downtime import Comparison, Period, client_gaps, compare
+from tests.lab.measurement.measures import AcknowledgedRow
+from tests.lab.measurement.polling_connection import now_ns
+from tests.lab.scenario import GROUP, Expect
+
+REQUEST_TIMEOUT_S = 10.0
+SHORTEST_STALL_IN_HISTORY_S = 1.0
+
+Downtimes = dict[str, list[Comparison] | None]
+"""The outages for `history` and for `uptime`, or None if no agent answers."""
+
+
+def read_downtimes(lab: Lab, start_ns: int, end_ns: int) -> Downtimes:
+    """Compare the outages while the client was writing. One that has not ended is only in `uptime`."""
+    ledger = lab.client.ledger()
+    late = lab.client.samples().late
+    plan = lab.client.plan
+    retry_s = plan.timeout_s + len(plan.targets) * plan.every_s
+    sources = (
+        ("history", _history(lab), ledger, SHORTEST_STALL_IN_HISTORY_S),
+        ("uptime", _uptime(lab), [*ledger, AcknowledgedRow(0, end_ns, end_ns)], 0.0),
+    )
+    offset_s = time.time() - now_ns() / 1e9
+    downtimes: Downtimes = {}
+    for name, outages, rows, omitted_below_s in sources:
+        periods = [(from_s - offset_s, min(until_s - offset_s, rows[-1].at_ns / 1e9)) for from_s, until_s in outages or ()]
+        watched = [(from_s, until_s) for from_s, until_s in periods if until_s > max(from_s, start_ns / 1e9)]
+        found = compare(list(client_gaps(rows, late, retry_s)), watched, lab.renew_s, omitted_below_s)
+        downtimes[name] = None if outages is None else [replace(each, start_s=round(each.start_s - start_ns / 1e9, 3)) for each in found]
+    return downtimes
+
+
+def check_downtimes(expect: Expect, downtimes: Downtimes) -> Iterator[str]:
+    """Yield a message for each difference that the scenario does not explain."""
+    for name, comparisons in downtimes.items():
+        if expect.downtime_differs or (name == "history" and expect.history_differs):
+            continue
+        if comparisons is None:
+            yield f"downtime: no agent reports its {name}"
+        for each in comparisons or ():
+            if not each.agrees:
+                yield f"downtime at {each.start_s:g} s: {name} reports {each.reported_s:g} s, and the client had {each.client_s:g} s"
+
+
+def _history(lab: Lab) -> list[Period] | None:
+    entries = _ask(lab, f"history/{GROUP}")
+    if entries is None:
+        return None
+    return [(entry["ended_wall_s"] - entry["duration_s"], entry["ended_wall_s"]) for entry in entries if entry["reason"] != "formed"]
+
+
+def _uptime(lab: Lab) -> list[Period] | None:
+    report = _ask(lab, f"uptime?period=1d&name={GROUP}&outages=1000")
+    return None if report is None else [(outage["start_wall_s"], outage["start_wall_s"] + outage["down_s"]) for outage in report["outages"]]
+
+
+def _ask(lab: Lab, path: str) -> Any:
+    """Return the first answer of an agent, beginning with the leader's, or None."""
+    token = (lab.directory / "secrets" / "operator").read_text(encoding="ascii").strip()
+    leader = lab.leader()
+    for host in sorted((host for host in lab.hosts.values() if host.is_up), key=lambda host: host.name != leader):
+        status, text = lab.observer.request(f"http://{host.address}:{API_PORT}/api/v1/{path}", timeout_s=REQUEST_TIMEOUT_S, bearer=token)
+        if status == 200:
+            return json.loads(text)
+    return None

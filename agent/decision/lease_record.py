@@ -197,6 +197,11 @@ class LeaseRecord:
     """The latest forced failovers and recoveries, the newest last. See divergence.py."""
     has_unprotected_commits: bool = False
     """Whether the primary may have acknowledged commits that the sync set lacks. Older agents ignore it."""
+    lost_bytes: int | None = None
+    """How much of its predecessor's writes the holder lacks at least or, after a release, the `heir`. Older agents ignore it.
+
+    It is 0 only if nothing is lost, and None if a loss cannot be excluded. It is reported, and affects no election.
+    """
 
     @property
     def last_timeline(self) -> int:
@@ -258,6 +263,8 @@ def encode_record(record: LeaseRecord) -> bytes:
         del value["overrides"]
     if not record.has_unprotected_commits:
         del value["has_unprotected_commits"]
+    if record.lost_bytes is None:
+        del value["lost_bytes"]
     return json.dumps(value, separators=(",", ":"), default=lambda nested: [*_fields_of(nested).values()]).encode()
 
 
@@ -317,6 +324,7 @@ def _record_of(raw: dict[str, object]) -> LeaseRecord:
         acknowledged=_acknowledged_of(raw.get("acknowledged")),
         overrides=tuple(_override_of(_list(o)) for o in _list(raw.get("overrides", []))),
         has_unprotected_commits=_boolean(raw.get("has_unprotected_commits", False)),
+        lost_bytes=None if raw.get("lost_bytes") is None else _integer(raw["lost_bytes"]),
     )
 
 

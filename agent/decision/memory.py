@@ -38,6 +38,8 @@ class Memory:
     """Since when this node has been a standby while the leader maintains its DNS records and proxies."""
     rerouted_since: Instant | None = None
     """Since when another member has been the leader, with its DNS records and proxies pointing to it."""
+    last_expired_at: Instant | None = None
+    """When this node last found its own deadline passed. A late renewal may still have saved the lease, but not the service."""
     last_primary_epoch: int | None = None
     """The latest epoch in which this node held the lease and its service was seen to accept writes."""
     leader_lsns: tuple[tuple[Instant, int], ...] = ()

@@ -10,6 +10,7 @@ from agent.decision.election import candidate, cooldown, quorum
 from agent.decision.election.quorum import is_fresh
 from agent.decision.group import Durability, FenceLayer
 from agent.decision.lease import MAX_FORCED_EPOCHS, RESERVED_LSN, Acknowledged, Debt, LeaseRecord, LeaseState, Position, Promotion
+from agent.decision.operator import handover_loss
 from agent.decision.replication import acknowledged, durability
 from agent.decision.safeguards import must_yield_to_votes, reserved_timeline, resume_refusal, should_pause, switchover_target
 from agent.decision.view import IntentKind, ServiceState
@@ -93,6 +94,7 @@ def takeover_record(ctx: Context, cause: str) -> LeaseRecord:
         paused=ctx.record.paused and bool(resume_refusal(ctx)),
         overrides=ctx.record.overrides,
         has_unprotected_commits=ctx.record.has_unprotected_commits,
+        lost_bytes=handover_loss.at_takeover(ctx),
     )
 
 
@@ -148,6 +150,7 @@ def released_record(ctx: Context, cause: str) -> LeaseRecord:
         nonce="",
         state=LeaseState.VACATED,
         heir=target,
+        lost_bytes=handover_loss.at_release(ctx, target),
         final_position=None if target is None or is_end_unknown else ctx.view.service.position,
         forced_epochs=(*ctx.held_lease.record.forced_epochs, *((ctx.held_lease.epoch,) if must_yield_to_votes(ctx) else ()))[
             -MAX_FORCED_EPOCHS:

@@ -18,6 +18,7 @@ from agent.toolkit.instant import observer_elapsed_s, remaining_s
 
 MAX_PROMOTION_BACKOFF_S = 600.0
 CAUSE_CRASHED = "the service crashed"
+CAUSE_EXPIRED = f"{CAUSE_KILLED} because the lease expired"
 CAUSE_SWITCHOVER = "switchover"
 CAUSE_SHUTDOWN = "it was shutting down"
 MAY_HAVE_MOVED = "the group may have been recovered in the other site"
@@ -214,7 +215,7 @@ def release_cause(ctx: Context) -> str:
     if not ctx.forecast_ranking.order:
         return inability_cause(ctx)
     if ctx.is_past_deadline:
-        return "" if would_leave_the_site(ctx) else f"{CAUSE_KILLED} because the lease expired"
+        return "" if would_leave_the_site(ctx) else CAUSE_EXPIRED
     if must_yield_to_votes(ctx):
         return "a quorum of voters reported the service as down"
     fence = cast("FenceService", ctx.view.outcomes[FenceService.stored_as].command)
@@ -225,7 +226,15 @@ def release_cause(ctx: Context) -> str:
 
 def _downtime_cause(ctx: Context) -> str:
     stop = completed_stop(ctx)
-    return CAUSE_CRASHED if stop is None else f"its service was stopped ({stop.cause})"
+    return exit_cause(ctx) if stop is None else f"its service was stopped ({stop.cause})"
+
+
+def exit_cause(ctx: Context) -> str:
+    """Return why the service has exited although this agent did not stop it. At the deadline, it was killed and has not crashed."""
+    expired_at = ctx.memory.last_expired_at
+    since = ctx.view.service.since
+    was_fenced = expired_at is not None and since is not None and observer_elapsed_s(expired_at, since) <= ctx.group.terms.fence_budget_s
+    return CAUSE_EXPIRED if was_fenced else CAUSE_CRASHED
 
 
 def completed_stop(ctx: Context) -> StopService | None:

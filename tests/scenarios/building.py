@@ -180,6 +180,7 @@ class SceneBuilder:
             ),
             paused=section.pop("paused", default=False),
             heir=section.pop("heir"),
+            lost_bytes=section.pop("lost_bytes"),
             final_position=None if final_position is None else Position(*final_position),
             wrote_to=None if wrote_to is None else Position(*wrote_to),
             debts=tuple(Debt(*debt) for debt in section.pop("debts", [])),

@@ -7,6 +7,7 @@ from agent.decision.conditions import may_unseal
 from agent.decision.context import INTENT_TIMEOUT_S, REPLAY_WAIT_S, Context
 from agent.decision.election.candidate import ObjectionKind, has_replay_backlog, missing_logical_slots, needs_only_sync_set
 from agent.decision.election.fitness import late_testers
+from agent.decision.operator import handover_loss
 from agent.decision.safeguards import resume_refusal, switchover_failure, switchover_target
 from agent.decision.view import Intent, IntentKind, ServiceState
 from agent.decision.wording import state_text
@@ -139,13 +140,16 @@ def _passing_obstacle(ctx: Context, intent: Intent) -> str:
 
 
 def _evaluate_switchover_in_new_epoch(ctx: Context, intent: Intent) -> tuple[IntentOutcome, str] | None:
-    """Return the outcome of a switchover whose epoch has ended. It succeeded if the requested member is now the primary."""
+    """Return the outcome of a switchover whose epoch has ended. It succeeded if the requested member took over without a loss."""
     if ctx.state is not ServiceState.PRIMARY:
         return None
     assert ctx.record is not None
     has_led_before = any((promotion.epoch, promotion.node) == (intent.epoch, ctx.view.node) for promotion in ctx.record.promotions)
     if has_led_before and intent.node != ctx.view.node:
         return IntentOutcome.REFUSED, f"no standby took over, so {ctx.view.node} is the leader again. See: quorate status {ctx.group.name}"
+    if loss := handover_loss.describe(ctx, intent):
+        result = f"{ctx.view.node} is now the leader. However, the switchover ended as a failover, and {loss}"
+        return IntentOutcome.EXPIRED, f"{result}. See: quorate history {ctx.group.name}"
     if intent.node in (None, ctx.view.node):
         late = ", ".join(late_testers(ctx.view, ctx.now))
         caveat = f". The preconditions on {late} were not tested in time, so their result is unknown" if late else ""

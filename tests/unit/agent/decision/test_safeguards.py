@@ -6,6 +6,8 @@ from typing import Any
 import pytest
 
 from agent.decision.safeguards import (
+    CAUSE_CRASHED,
+    CAUSE_EXPIRED,
     lease_remaining_s,
     min_promotion_time_s,
     must_yield_to_votes,
@@ -196,3 +198,9 @@ def test_leader_yields_only_to_votes_against_its_current_epoch(change: Mapping[s
     ctx = context({"node": "pg1", "votes": {"pg2": "down", "pg3": "down"}, **change})
     assert ctx.is_voted_out
     assert must_yield_to_votes(ctx) is yields
+
+
+@pytest.mark.parametrize(("expired_s", "cause"), [(-1.1, CAUSE_EXPIRED), (-60.0, CAUSE_CRASHED)])
+def test_service_that_was_killed_at_the_deadline_has_not_crashed_although_a_late_renewal_succeeded(expired_s: float, cause: str) -> None:
+    given = merge(DOWN, {"service": {"since": "1s ago"}})
+    assert release_cause(context(given, unwritable_since=-1.0, last_expired_at=expired_s)) == cause

@@ -49,6 +49,9 @@ SWITCHOVER = {"intents": [{"kind": "switchover"}]}
             IntentOutcome.REFUSED,
             "not a member",
         ),
+        ({"intents": [{"kind": "switchover", "epoch": 6}], "lease": {"lost_bytes": 2048}}, IntentOutcome.EXPIRED, "at least 2.0 KiB"),
+        ({"intents": [{"kind": "switchover", "epoch": 6}], "lease": {"lost_bytes": None}}, IntentOutcome.EXPIRED, "may have been lost"),
+        ({"intents": [{"kind": "switchover", "epoch": 4}]}, IntentOutcome.EXPIRED, "may have been lost"),
         ({"intents": [{"kind": "switchover", "epoch": 6}]}, IntentOutcome.DONE, "pg1 is now"),
         ({"intents": [{"kind": "switchover", "epoch": 6, "to": "pg1"}]}, IntentOutcome.DONE, "pg1 is now"),
         (
@@ -64,7 +67,7 @@ SWITCHOVER = {"intents": [{"kind": "switchover"}]}
     ],
 )
 def test_finished_intent_has_the_expected_outcome_and_message(given: Mapping[str, Any], outcome: IntentOutcome, sentence: str) -> None:
-    result = next_finished_intent(context(merge({"node": "pg1"}, given)))
+    result = next_finished_intent(context(merge({"node": "pg1", "lease": {"lost_bytes": 0}}, given)))
     assert result is not None
     assert result[1] is outcome
     assert sentence in result[2]

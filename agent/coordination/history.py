@@ -16,6 +16,8 @@ from agent.toolkit.errors import CoordinationError
 
 MAX_ENTRIES = 1000
 """The number of entries that are kept for each group. Older ones are deleted."""
+MIN_RECORDED_OUTAGE_S = 1.0
+"""A shorter write outage without a leader change is not written to the history."""
 DELETE_BATCH_SIZE = 60
 EPOCH_DIGITS = 10
 VACATED = "vacated"

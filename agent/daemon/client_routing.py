@@ -83,7 +83,7 @@ class ClientRouting:
             return await local_endpoints(parts.configuration, parts.node, parts.clock, pauses, on_event, name, on_change)
 
         for name, loop in parts.groups.items():
-            loop.context.endpoints = await build(name, loop.context.runtime_state.set_endpoints)
+            loop.context.endpoints = await build(name, loop.on_endpoints_changed)
             if loop.context.endpoints is not None:
                 loop.context.runtime_state.route_faults = loop.context.endpoints.faults
             loop.wake()

@@ -26,7 +26,7 @@ from agent.decision.lease import HeldLease, LeaseState, group_prefix
 from agent.decision.memory import Memory
 from agent.decision.operator import order_rules
 from agent.decision.preconditions import PreconditionReport
-from agent.decision.view import FenceView, Observation, ServiceState, View, VipView
+from agent.decision.view import EndpointView, FenceView, Observation, ServiceState, View, VipView
 from agent.engines.contract import HasCrashIndicator, HasUpkeep, KeepsConnections, LeaderProbe, Service, SupportsReplicaNames
 from agent.engines.rules import ENGINES, decide
 from agent.group import standby_site
@@ -625,6 +625,12 @@ class GroupLoop:
         if has_changed:
             self._publish_soon()
             self.wake()
+
+    def on_endpoints_changed(self, endpoints: tuple[EndpointView, ...]) -> None:
+        """Record the state of the other routes. A floating address that has arrived ends the downtime, so that is observed at once."""
+        if [endpoint.here for endpoint in endpoints] != [endpoint.here for endpoint in self._runtime_state.endpoints]:
+            self.wake()
+        self._runtime_state.set_endpoints(endpoints)
 
     async def _vips_loop(self) -> None:
         """Poll the VIPs in every renewal period, because they may have been changed manually."""

@@ -1,6 +1,6 @@
 """Turns the activity of a group's control loop into events, metrics and history. It only observes, and never delays the loop.
 
-The new leader writes an epoch's history entry once its service accepts writes.
+The new leader writes an epoch's history entry at the promotion, and again with the whole downtime if clients are served only later.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from functools import partial
 from actions.base import ActionTimeout, ActionTooLate
 from actions.endpoint import EndpointEvent, EndpointEventKind
 from agent.coordination.coordinator import Coordinator
-from agent.coordination.history import HistoryEntry, HistoryReason, append, append_predecessor_steps
+from agent.coordination.history import MIN_RECORDED_OUTAGE_S, HistoryEntry, HistoryReason, append, append_predecessor_steps
 from agent.decision.command import (
     BootstrapGroup,
     CastVote,
@@ -46,7 +46,7 @@ from agent.decision.operator.order import Order, OrderKind
 from agent.decision.replication.acknowledged import lost_bytes
 from agent.decision.replication.durability import SyncWait
 from agent.decision.rules import CRASH_CAUSES
-from agent.decision.safeguards import CAUSE_CRASHED
+from agent.decision.safeguards import exit_cause
 from agent.decision.situation import Situation
 from agent.decision.view import Intent, IntentKind, ServiceState, View, VipState, VipView
 from agent.reporting.events import EventLog
@@ -81,8 +81,8 @@ COMMAND_EVENT_KINDS: Mapping[type[Command], EventKind] = {
 HISTORY_RETRY_TIMEOUT_S = 60.0
 HISTORY_RETRY_S = 0.5
 """The retries outlast a Consul election, which follows a failover if the old leader's host also ran the Consul leader."""
-MIN_RECORDED_OUTAGE_S = 1.0
-"""A shorter write outage without a leader change is not written to the history."""
+SERVICE_WAIT_S = 2.0
+"""How long the event of a leader change waits for the end of the downtime."""
 PAUSE_REASONS: Mapping[IntentKind, HistoryReason] = {IntentKind.PAUSE: HistoryReason.PAUSED, IntentKind.RESUME: HistoryReason.UNPAUSED}
 ENDPOINT_EVENT_KINDS: Mapping[EndpointEventKind, EventKind] = {
     EndpointEventKind.UPDATED: EventKind.SIGNPOST_TURNED,
@@ -103,16 +103,20 @@ class Takeover:
     sentence: str
     order: Order | None = None
     moved_to: str = ""
+    lost_bytes: int | None = None
+    """The loss that a pending switchover reports."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class CompletedPromotion:
     """A successful promotion, which finished at `ended` by this node's clocks."""
 
     takeover: Takeover
     command: PromoteService
     ended: Instant
-    ended_wall_s: float
+    entry: HistoryEntry | None = None
+    """Its history entry without the times, once a view has shown the service as the primary."""
+    is_announced: bool = False
 
 
 class GroupReporter:
@@ -147,7 +151,7 @@ class GroupReporter:
         self._holder: str | None = None
         """The holder of the last lease that this node trusted. It is remembered even if the coordinator loses its data."""
         self._promoted: CompletedPromotion | None = None
-        """A completed promotion. Its history entry is written once a view shows the service as the primary."""
+        """A completed promotion, until clients are served or the epoch ends."""
         self._acknowledged: Acknowledged | None = None
         """The acknowledged position in the lease record before the local service became the primary."""
         self._had_unprotected_commits = False
@@ -160,6 +164,8 @@ class GroupReporter:
         self._is_coordinator_reachable: bool | None = None
         """Whether the coordinator is reachable, or None if it has never responded."""
         self._history_tasks: set[asyncio.Task[None]] = set()
+        self._history_order = asyncio.Lock()
+        """Keeps the retry of an entry from overwriting its correction."""
 
     def on_decision(self, view: View, decision: Decision, now: Instant) -> None:
         """Process the decision of one iteration of the control loop. A change of state becomes an event."""
@@ -173,7 +179,7 @@ class GroupReporter:
                 self._kill_reason = f"{CAUSE_KILLED} because {command.cause}"
             elif isinstance(command, FenceService) and command.cause in CRASH_CAUSES and view.held_lease is not None:
                 unsaved = "; any writes that it had not saved are lost" if view.group.engine == "redis" else ""
-                self._kill_reason = self._kill_reason or f"{CAUSE_CRASHED}, and was restarted{unsaved}"
+                self._kill_reason = self._kill_reason or f"{exit_cause(decision.context)}, and was restarted{unsaved}"
             elif isinstance(command, CastVote):
                 vote = view.votes.get(view.node)
                 self._withdraws_a_vote = vote is not None and vote.down and vote.epoch == command.epoch
@@ -181,8 +187,8 @@ class GroupReporter:
         finishing = {command.identity for command in decision.commands if isinstance(command, FinishIntent)}
         self._finishing_intents.update({intent.identity: intent for intent in view.intents if intent.identity in finishing})
         self._note_attempts(view, decision, now)
-        if self._promoted is not None and view.service.state is ServiceState.PRIMARY:
-            self._record_leader_change(self._promoted, view)
+        if self._promoted is not None:
+            self._follow_promotion(self._promoted, view, writes, now)
         handover = self._timeline.pop_handover(view.lease)
         if handover is not None:
             self._start_history_write(handover[0], partial(append_predecessor_steps, self._coordinator, view.group.name, *handover))
@@ -222,7 +228,7 @@ class GroupReporter:
             self._closing_orders[type(command)] = order
             if not isinstance(command, FinishOrder):
                 reason = HistoryReason.FAILOVER if isinstance(command, TakeLease) else HistoryReason.RECOVERED
-                writes = self.watch.writes
+                writes = self.watch.service
                 observed_lease = view.lease.observed_lease
                 outage_start = now if observed_lease is None else observed_lease.since
                 if writes is not None and not writes.accepts_writes:
@@ -234,10 +240,12 @@ class GroupReporter:
 
         If this node accepts writes again in the same epoch, the outage goes into the history.
         """
-        writes = self.watch.observe(view, wait, now, self._clock.wall_s())
+        own = self.watch.observe(view, wait, now, self._clock.wall_s())
+        writes = self.watch.service
+        assert writes is not None
         # While the synchronous standby is changed, the server briefly waits for a placeholder. That ends a wait, and is not its cause.
         is_changing = wait is not None and not set(wait.standbys) <= set(view.group.members)
-        if writes.accepts_writes is False and not is_changing:
+        if writes.accepts_writes is False and not is_changing and not (own.accepts_writes and self._outage_reason):
             self._outage_reason = writes.sentence
         elif writes.accepts_writes is False and not self._outage_reason:
             self._outage_reason = "commits waited while the synchronous standby was changed"
@@ -308,7 +316,7 @@ class GroupReporter:
             self._timeline.note_command(command, now)
             self._record_success(finished)
         elif isinstance(command, PromoteService) and self._takeover is not None and self._view is not None:
-            self._metrics.failover_ended(self._view.group.name, self._takeover.reason, FailoverOutcome.FAILED, None)
+            self._metrics.failover_ended(self._view.group.name, self._takeover.reason, FailoverOutcome.FAILED)
 
     def _record_success(self, finished: CommandResult) -> None:
         if self._view is None:
@@ -326,7 +334,7 @@ class GroupReporter:
         elif isinstance(command, TakeLease | RecoverGroup) or (isinstance(command, BootstrapGroup) and command.is_first_lease):
             self._takeover = self._attempted_takeover
         elif isinstance(command, PromoteService) and self._takeover is not None:
-            self._promoted = CompletedPromotion(self._takeover, command, self._clock.now(), self._clock.wall_s())
+            self._promoted = CompletedPromotion(self._takeover, command, self._clock.now())
             self._takeover = None
 
     def _record_pause(self, command: FinishIntent, intent: Intent, view: View) -> None:
@@ -354,38 +362,63 @@ class GroupReporter:
             entry = replace(entry, leader=leader, previous_leader=leader, reason=HistoryReason.REINIT, sentence=sentence)
         self._start_history_write(entry.epoch, partial(append, self._coordinator, view.group.name, entry))
 
-    def _record_leader_change(self, promoted: CompletedPromotion, view: View) -> None:
-        """Count a leader change and write it to the history, now that the new leader accepts writes."""
-        self._promoted = None
+    def _follow_promotion(self, promoted: CompletedPromotion, view: View, service: WriteAvailability, now: Instant) -> None:
+        """Report a leader change, and correct its downtime when that ends, when it becomes long, and when the epoch ends first."""
+        is_over = view.lease.record is not None and view.lease.record.epoch > promoted.command.epoch
+        is_served = bool(service.accepts_writes) and service.node == view.node
+        if is_over or is_served:
+            self._promoted = None
+        if promoted.entry is None and view.service.state is not ServiceState.PRIMARY:
+            return
+        is_overdue = not promoted.is_announced and observer_elapsed_s(promoted.ended, now) >= SERVICE_WAIT_S
+        is_due = is_served or is_over or is_overdue
+        if promoted.entry is not None and not is_due:
+            return
+        start = _downtime_start(promoted.takeover, service)
+        promoted.entry = promoted.entry or self._count_leader_change(promoted, view, start)
+        duration_s = max(0.0, observer_elapsed_s(start, now))
+        wall_s = self._clock.wall_s()
+        entry = replace(promoted.entry, started_wall_s=wall_s - duration_s, ended_wall_s=wall_s, duration_s=duration_s)
+        if is_served:
+            self._metrics.downtime_ended(view.group.name, duration_s)
+        elif is_due:
+            entry = replace(entry, sentence=f"{entry.sentence}; the downtime had not ended by then")
+        self._start_history_write(entry.epoch, partial(append, self._coordinator, view.group.name, entry))
+        if is_due and not promoted.is_announced:
+            self._announce(promoted, entry)
+
+    def _count_leader_change(self, promoted: CompletedPromotion, view: View, start: Instant) -> HistoryEntry:
+        """Count a leader change, and return its history entry without the times."""
         takeover = promoted.takeover
         command = promoted.command
-        duration_s = self._outage_s(promoted)
-        self._metrics.failover_ended(view.group.name, takeover.reason, FailoverOutcome.DONE, duration_s)
+        self._metrics.failover_ended(view.group.name, takeover.reason, FailoverOutcome.DONE)
         position = view.service.position
         is_first = takeover.previous_leader is None
         lost = 0 if is_first and command.sync_names is not None else self._lost_bytes(view)
-        entry = HistoryEntry(
+        return HistoryEntry(
             epoch=command.epoch,
             leader=view.node,
             previous_leader=takeover.previous_leader,
             reason=takeover.reason,
-            started_wall_s=promoted.ended_wall_s - duration_s,
-            ended_wall_s=promoted.ended_wall_s,
-            duration_s=duration_s,
+            started_wall_s=0.0,
+            ended_wall_s=0.0,
+            duration_s=0.0,
             timeline=None if position is None else position.timeline,
-            lost_bytes=lost if takeover.order is None else _order_loss_bytes(takeover.order, lost),
+            lost_bytes=(takeover.lost_bytes or lost) if takeover.order is None else _order_loss_bytes(takeover.order, lost),
             sentence=f"{takeover.sentence}{self.drill_note()}",
-            steps=() if takeover.previous_leader is None else self._timeline.steps(promoted.ended.after(-duration_s)),
+            steps=() if is_first else self._timeline.steps(start),
             moved_to=takeover.moved_to,
         )
-        self._start_history_write(entry.epoch, partial(append, self._coordinator, view.group.name, entry))
-        if takeover.previous_leader not in (None, view.node):
-            message = f"{view.node} replaced {takeover.previous_leader} as the leader after {duration_s:.1f} s of downtime"
-        elif takeover.order is not None:
-            message = f"{view.node} is the leader after {duration_s:.1f} s of downtime"
+
+    def _announce(self, promoted: CompletedPromotion, entry: HistoryEntry) -> None:
+        promoted.is_announced = True
+        if entry.previous_leader not in (None, entry.leader):
+            message = f"{entry.leader} replaced {entry.previous_leader} as the leader after {entry.duration_s:.1f} s of downtime"
+        elif promoted.takeover.order is not None:
+            message = f"{entry.leader} is the leader after {entry.duration_s:.1f} s of downtime"
         else:
             return
-        self._note(EventKind.LEADER_CHANGED, f"{message} ({entry.sentence})", promoted.ended, command.epoch)
+        self._note(EventKind.LEADER_CHANGED, f"{message} ({entry.sentence})", promoted.ended, entry.epoch)
 
     def _lost_bytes(self, view: View) -> int | None:
         """Return how many acknowledged bytes were lost, or None if unknown.
@@ -406,22 +439,11 @@ class GroupReporter:
         self._history_tasks.add(task)
         task.add_done_callback(self._history_tasks.discard)
 
-    def _outage_s(self, promoted: CompletedPromotion) -> float:
-        """Return the duration of the write outage that the promotion ended.
-
-        It counts from the last moment at which a member was seen to accept writes or, if this node did not see that, from the last change
-        of the lease.
-        """
-        gap = None if self.watch.writes is None else self.watch.writes.last_outage
-        outage_start = promoted.takeover.outage_start
-        if gap is not None and observer_elapsed_s(outage_start, gap[1]) > 0:
-            outage_start = gap[0]
-        return max(0.0, observer_elapsed_s(outage_start, promoted.ended))
-
     async def _write_history(self, epoch: int, write: Callable[[], Awaitable[None]]) -> None:
         """Write to the history, with retries. The writes are idempotent, so one whose outcome is unknown can be repeated."""
         try:
-            await Polling(HISTORY_RETRY_TIMEOUT_S, HISTORY_RETRY_S).retry(write, QuorateError)
+            async with self._history_order:
+                await Polling(HISTORY_RETRY_TIMEOUT_S, HISTORY_RETRY_S).retry(write, QuorateError)
         except QuorateError as error:
             self._note(EventKind.COMMAND_FAILED, f"could not write the history of epoch {epoch}: {error}", self._clock.now())
 
@@ -439,6 +461,14 @@ def report_endpoint_event(audit: EventLog, group: str, event: EndpointEvent) -> 
     audit.note(ENDPOINT_EVENT_KINDS[event.kind], group, event.epoch, event.sentence, signpost=event.name)
 
 
+def _downtime_start(takeover: Takeover, service: WriteAvailability) -> Instant:
+    """Return when clients were last served before a takeover or, if this node did not see that, when the lease last changed."""
+    if not service.accepts_writes:
+        return service.last_write_at or takeover.outage_start
+    gap = service.last_outage
+    return gap[0] if gap is not None and observer_elapsed_s(takeover.outage_start, gap[1]) > 0 else takeover.outage_start
+
+
 def _takeover_from(command: TakeLease | BootstrapGroup, view: View, now: Instant) -> Takeover:
     """Return the previous leader, the reason and the start of the outage for a new epoch, based on the lease record being replaced."""
     previous_record = view.lease.record
@@ -449,7 +479,8 @@ def _takeover_from(command: TakeLease | BootstrapGroup, view: View, now: Instant
     sentence = command.record.cause
     if reason is HistoryReason.SWITCHOVER and request is not None:
         sentence = f"{sentence}, requested by {request.who}: {request.why or 'no reason given'}"
-    return Takeover(previous_leader, reason, now if observed_lease is None else observed_lease.since, sentence)
+    outage_start = now if observed_lease is None else observed_lease.since
+    return Takeover(previous_leader, reason, outage_start, sentence, lost_bytes=None if request is None else command.record.lost_bytes)
 
 
 def _classify_planned_move(takeover: Takeover, view: View) -> Takeover:

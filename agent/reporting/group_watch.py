@@ -11,7 +11,14 @@ from agent.decision.replication.durability import SyncWait
 from agent.decision.sites import view_for_display
 from agent.decision.view import View
 from agent.reporting.lag import LagWatch
-from agent.reporting.write_availability import WriteAvailability, WriteObservation, WritesListener, next_availability, observe_writes
+from agent.reporting.write_availability import (
+    WriteAvailability,
+    WriteObservation,
+    WritesListener,
+    next_availability,
+    observe_service,
+    observe_writes,
+)
 from agent.toolkit.instant import Instant
 
 if TYPE_CHECKING:
@@ -25,6 +32,8 @@ class GroupWatch:
         self._last_seen = last_seen
         """The lease as the previous agent process last saw it. It is kept until it is known whether a member accepts writes."""
         self.writes: WriteAvailability | None = None
+        self.service: WriteAvailability | None = None
+        """The same as clients have it, which also needs the VIPs. All downtime is measured on this."""
         self.on_writes: WritesListener | None = None
         self.lag = LagWatch()
         self.changed_wall_s: float | None = None
@@ -52,11 +61,14 @@ class GroupWatch:
             last_write_at = None if observation.accepts_writes else _last_renewal(self._last_seen, record, now, wall_s)
             self._last_seen = None
             if last_write_at is not None:
-                self.writes = WriteAvailability(observation.node, last_write_at, accepts_writes=False, last_write_at=last_write_at)
+                self.writes = self.service = WriteAvailability(
+                    observation.node, last_write_at, accepts_writes=False, last_write_at=last_write_at
+                )
         self.writes = next_availability(self.writes, observation)
-        is_formed = self.writes.last_write_at is not None or (record is not None and record.epoch > 1)
+        self.service = next_availability(self.service, observe_service(view, observation, self.service, now))
+        is_formed = self.service.last_write_at is not None or (record is not None and record.epoch > 1)
         if is_formed and self.on_writes is not None:
-            self.on_writes(self.writes, view.group.renew_s, is_paused=record is not None and record.paused)
+            self.on_writes(self.service, view.group.renew_s, is_paused=record is not None and record.paused)
         return self.writes
 
     def sites_of(self, view: View) -> SiteWatch | None:

@@ -97,12 +97,14 @@ class Metrics:
             self._set("quorate_check_last_success_timestamp_seconds", *key, value=wall_s)
         self._observe("quorate_check_duration_seconds", *key, value=latency_s)
 
-    def failover_ended(self, group: str, reason: HistoryReason, outcome: FailoverOutcome, duration_s: float | None) -> None:
-        """Record that this node became the group's leader, or failed to. `duration_s` is the write outage, or None if it is unknown."""
-        if group not in self._groups:
-            return
-        self._add("quorate_failovers_total", group, reason.value, outcome.value)
-        if duration_s is not None:
+    def failover_ended(self, group: str, reason: HistoryReason, outcome: FailoverOutcome) -> None:
+        """Record that this node became the group's leader, or failed to."""
+        if group in self._groups:
+            self._add("quorate_failovers_total", group, reason.value, outcome.value)
+
+    def downtime_ended(self, group: str, duration_s: float) -> None:
+        """Record the downtime of a leader change, now that this node serves clients."""
+        if group in self._groups:
             self._observe("quorate_failover_duration_seconds", group, value=duration_s)
 
     def reloaded(self, wall_s: float, *, is_applied: bool) -> None:

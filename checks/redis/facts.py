@@ -100,6 +100,8 @@ class RedisFacts(Facts):
     """The writes that are not in the append-only file yet, also during a rewrite. None if appendonly is off."""
     needs_replicas: bool = False
     """Whether min-replicas-to-write is in effect."""
+    has_blocked_clients: bool = False
+    """Whether a client waits, in a blocking command or because of CLIENT PAUSE."""
 
 
 def parse_info(text: str) -> RedisFacts:
@@ -124,6 +126,7 @@ def parse_info(text: str) -> RedisFacts:
         unappended_bytes=_unappended_bytes(info),
         aof_buffer_bytes=int(info.get("aof_buffer_length", 0)) if info.get("aof_enabled") == "1" else None,
         needs_replicas="min_slaves_good_slaves" in info,
+        has_blocked_clients=info.get("blocked_clients", "0") != "0",
     )
 
 

@@ -13,7 +13,7 @@ from tests.lab.lab import Lab
 from tests.lab.measurement.downtime import Comparison, Period, client_gaps, compare
 from tests.lab.measurement.measures import AcknowledgedRow
 from tests.lab.measurement.polling_connection import now_ns
-from tests.lab.scenario import GROUP, Expect
+from tests.lab.scenario import GROUP, DowntimeDiffers
 
 REQUEST_TIMEOUT_S = 10.0
 SHORTEST_STALL_IN_HISTORY_S = 1.0
@@ -42,15 +42,14 @@ def read_downtimes(lab: Lab, start_ns: int, end_ns: int) -> Downtimes:
     return downtimes
 
 
-def check_downtimes(expect: Expect, downtimes: Downtimes) -> Iterator[str]:
+def check_downtimes(reasons: DowntimeDiffers, downtimes: Downtimes) -> Iterator[str]:
     """Yield a message for each difference that the scenario does not explain."""
     for name, comparisons in downtimes.items():
-        if expect.downtime_differs or (name == "history" and expect.history_differs):
-            continue
-        if comparisons is None:
+        may_be_shorter = reasons.shorter or (name == "uptime" and reasons.shorter_in_uptime)
+        if comparisons is None and not may_be_shorter:
             yield f"downtime: no agent reports its {name}"
         for each in comparisons or ():
-            if not each.agrees:
+            if not each.agrees and not (reasons.longer if each.reported_s > each.client_s else may_be_shorter):
                 yield f"downtime at {each.start_s:g} s: {name} reports {each.reported_s:g} s, and the client had {each.client_s:g} s"
 
 

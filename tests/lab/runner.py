@@ -296,7 +296,7 @@ def _fill_downtimes(lab: Lab, outcome: Outcome, start_ns: int, end_ns: int) -> N
     deadline_ns = now_ns() + int(REPORT_TIMEOUT_S * 1e9)
     while True:
         outcome.downtimes = read_downtimes(lab, start_ns, end_ns)
-        if not any(check_downtimes(lab.scenario.expect, outcome.downtimes)) or now_ns() > deadline_ns:
+        if not any(check_downtimes(lab.scenario.downtime_differs, outcome.downtimes)) or now_ns() > deadline_ns:
             return
         time.sleep(POLL_INTERVAL_S)
 
@@ -391,7 +391,7 @@ def check_expectations(scenario: Scenario, outcome: Outcome) -> list[str]:
         elif limit is not None and value is not None and value > limit:
             failed.append(f"{figure}: {value:g}, at most {limit:g} expected")
     failed += _check_required_events(expect, outcome)
-    failed += check_downtimes(expect, outcome.downtimes)
+    failed += check_downtimes(scenario.downtime_differs, outcome.downtimes)
     for phase, limits in expect.phases.items():
         recovery_s = outcome.recoveries_s.get(phase)
         if limits.recovery_s_max is not None and (recovery_s is None or recovery_s > limits.recovery_s_max):

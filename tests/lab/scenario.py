@@ -135,12 +135,8 @@ class PhaseLimits(StrictModel):
 
 
 class Expect(StrictModel):
-    """The conditions for a run to pass. A key that is omitted is not checked, but the reported downtime always is."""
+    """The conditions for a run to pass. A key that is omitted is not checked."""
 
-    downtime_differs: str = ""
-    """Why neither `history` nor `uptime` can report the downtime that this scenario's client has."""
-    history_differs: str = ""
-    """The same for `history` alone."""
     outage_s_max: float | None = None
     outage_s_min: float | None = None
     outage_s_over_coordinator_max: float | None = None
@@ -176,6 +172,14 @@ class Expect(StrictModel):
         return self.model_copy(update={**dict.fromkeys(limits, math.inf), "phases": phases})
 
 
+class DowntimeDiffers(StrictModel):
+    """Why the reported downtime cannot be that of this scenario's client. Each reason waives only its own part of the comparison."""
+
+    longer: str = ""
+    shorter: str = ""
+    shorter_in_uptime: str = ""
+
+
 class Script(StrictModel):
     """A script that runs on a host before its agent starts."""
 
@@ -208,6 +212,7 @@ class Scenario(StrictModel):
     steps: tuple[Step, ...] = ()
     until: End | None = None
     expect: Expect = Expect()
+    downtime_differs: DowntimeDiffers = DowntimeDiffers()
 
     @property
     def members(self) -> tuple[str, ...]:

@@ -7,8 +7,9 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
 from agent.decision.view import RefusalCause
+from agent.reporting.write_availability import WRITE_PROBE_TIMEOUT_S
 from agent.toolkit.instant import Instant, observer_elapsed_s
-from checks.network import ProbeFailed
+from checks.network import ProbeFailed, Reason
 from checks.redis.client import Refused
 from checks.redis.commands import PROBE_KEY
 from checks.redis.facts import LinkFacts, RedisFacts, Role
@@ -28,9 +29,6 @@ One may fail because its leader died, and another because of the link.
 """
 STABLE_LINK_S = 10.0
 """A link that has been up this long has completed its synchronisation. One that overflows the leader's buffer is also up briefly."""
-
-WRITE_PROBE_TIMEOUT_S = 0.5
-"""The write probe blocks while clients are paused, so its timeout is short."""
 
 REFUSALS = {
     "OOM": (RefusalCause.OUT_OF_MEMORY, "Redis rejects writes because it has reached maxmemory and cannot evict keys (OOM)"),
@@ -76,20 +74,24 @@ class AclProbe:
         return ""
 
 
-async def write_refusal(execute: Callable[..., Awaitable[str]], facts: RedisFacts, timeout_s: float) -> tuple[str, str]:
-    """Return the cause (a RefusalCause value) and a message if a master rejects writes.
+async def write_refusal(
+    execute: Callable[..., Awaitable[str]], facts: RedisFacts, timeout_s: float, *, was_refusing: bool
+) -> tuple[str, str]:
+    """Return the cause (a RefusalCause value) and a message if a master rejects or blocks writes, and otherwise empty strings.
 
-    Both are empty if it accepts writes or does not respond. The test is a write command that changes nothing, so Redis itself gives the
-    answer. The command is sent only if INFO shows a possible cause for a rejection.
+    The test is a write command that changes nothing, so Redis itself gives the answer. It is sent only if INFO shows a possible cause. The
+    only sign of a pause is that it blocks clients, such as the other nodes' probes.
     """
     is_full = 0 < facts.memory.limit_bytes <= facts.memory.used_bytes
-    if facts.role is Role.MASTER and (facts.failed_saves or is_full or facts.needs_replicas):
+    if facts.role is Role.MASTER and (facts.failed_saves or is_full or facts.needs_replicas or facts.has_blocked_clients or was_refusing):
         try:
             await execute(min(timeout_s, WRITE_PROBE_TIMEOUT_S), "SETRANGE", PROBE_KEY, 0, "")
         except ProbeFailed as error:
             if isinstance(error, Refused) and error.code in REFUSALS:
                 cause, message = REFUSALS[error.code]
                 return cause.value, message
+            if error.failure.reason is Reason.TIMEOUT:
+                return RefusalCause.OTHER.value, "Redis blocks writes, as it does during CLIENT PAUSE or a shutdown"
     return "", ""
 
 

@@ -93,6 +93,7 @@ class RedisReader:
         """The position at which the server was stopped cleanly. It is cleared when the server runs again."""
         self.start_error = ""
         """Why the server failed to start. It is cleared when the server responds."""
+        self._is_refusing = False
         self._full_syncs = FullSyncTracker()
         self.server = LocalServer(
             instance, partial(find_server, instance.data_dir), partial(require_no_hidden_redis, instance), self._clock
@@ -155,7 +156,8 @@ class RedisReader:
         members = await members_at((replica.address for replica in facts.replicas), self._nodes)
         view = self._view_of(facts, files, members)
         unhealthy_reason = await self._acl_probe.denied_command(process, timeout_s) or sync_problem
-        cause, refusal = await write_refusal(self._connection.execute, facts, timeout_s)
+        cause, refusal = await write_refusal(self._connection.execute, facts, timeout_s, was_refusing=self._is_refusing)
+        self._is_refusing = bool(refusal)
         view = replace(view, last_write_wall_s=self._last_received_wall_s(process, facts))
         return replace(view, unhealthy_reason=unhealthy_reason, write_refusal=refusal, refusal_cause=cause)
 

@@ -26,7 +26,7 @@ from agent.engines.sentinel.names import MemberNames
 from agent.engines.sentinel.routing import FollowerSettings, SentinelFollower
 from agent.engines.sentinel.rules import Choice, SentinelView, Verdict, evaluate
 from agent.engines.sentinel.servers import SURVEY_INTERVAL_S, RedisServers
-from agent.engines.sentinel.status import SentinelSnapshot, access_of, explanation_of, serves_of, status_of, writes_of
+from agent.engines.sentinel.status import SentinelSnapshot, access_of, explanation_of, serves_of, service_of, status_of, writes_of
 from agent.engines.sentinel.switchover import Switchover
 from agent.engines.sentinel.watch import SentinelWatch
 from agent.reporting.events import EventLog
@@ -100,9 +100,10 @@ class SentinelLoop:
         self._switchover_task: asyncio.Task[None] | None = None
         self._tasks: list[asyncio.Task[None]] = []
         self._writes: WriteAvailability | None = None
+        self._service: WriteAvailability | None = None
         self.on_writes: WritesListener | None = None
-        self.on_verdict: Callable[[Verdict], None] = lambda _: None
-        """Called with each verdict. It must not block."""
+        self.on_verdict: Callable[[Verdict, WriteAvailability], None] = lambda _verdict, _service: None
+        """Called with each verdict, and whether clients are served. It must not block."""
         self.drill_note: Callable[[], str] = lambda: ""
         """Names the drill that has interrupted the group, if any."""
 
@@ -167,10 +168,16 @@ class SentinelLoop:
             self._log_event(
                 EventKind.LEADER_CHANGED, f"Sentinel reports {current.choice.address} ({node_text}) as the master{self.drill_note()}"
             )
-        self._writes = next_availability(self._writes, writes_of(self._snapshot(), self._clock.now()))
-        if self.on_writes is not None:
-            self.on_writes(self._writes, self.settings.every)
-        self.on_verdict(current)
+        self._observe_writes()
+
+    def _observe_writes(self) -> None:
+        snapshot = self._snapshot()
+        observation = writes_of(snapshot, self._clock.now())
+        self._writes = next_availability(self._writes, observation)
+        self._service = next_availability(self._service, service_of(snapshot, observation, self._service))
+        if self.on_writes is not None and (self._service.last_write_at is not None or not observation.accepts_writes):
+            self.on_writes(self._service, self.settings.every)
+        self.on_verdict(self.verdict, self._service)
 
     def _poll_interval_s(self) -> float:
         """Return the current interval between two polls of a Sentinel."""
@@ -211,6 +218,7 @@ class SentinelLoop:
                     EventKind.ROUTE_CHANGED,
                     f"{vip.name}: {previous_state.value if previous_state else 'unknown'} -> {vip.state.value}{detail}",
                 )
+                self._observe_writes()
 
     def set_endpoints(self, endpoints: tuple[EndpointView, ...]) -> None:
         """Record the state of the endpoints (DNS records and proxies) that point to this node."""

@@ -1,6 +1,6 @@
-"""Record each change of master by Sentinel, for `quorate history` and the failover metrics. It only observes verdicts.
+"""Record each change of master and each outage, for `quorate history` and the failover metrics. It only observes verdicts.
 
-Every agent writes the entry, identical except for its times, so each host has the full history even with its own coordinator.
+Every agent writes a change, identical except for its times, so each host has the full history even with its own coordinator.
 """
 
 from __future__ import annotations
@@ -9,12 +9,12 @@ import asyncio
 from collections.abc import Callable
 
 from agent.coordination.coordinator import Coordinator
-from agent.coordination.history import HistoryEntry, HistoryReason, append
+from agent.coordination.history import MIN_RECORDED_OUTAGE_S, HistoryEntry, HistoryReason, append
 from agent.decision.event_kind import EventKind
-from agent.decision.situation import SentinelSituation
 from agent.engines.sentinel.rules import Verdict
 from agent.reporting.events import EventLog
 from agent.reporting.metrics import FailoverOutcome, Metrics
+from agent.reporting.write_availability import WriteAvailability
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import QuorateError
 from agent.toolkit.instant import Instant, observer_elapsed_s
@@ -34,41 +34,53 @@ class SentinelReporter:
         """Names the drill that has interrupted the group, if any."""
         self._leader: str | None = None
         self._epoch = 0
-        self._outage_since: Instant | None = None
-        """When the master went down or the failover began."""
+        self._replaced: str | None = None
+        """The previous master, until its successor serves clients."""
+        self._last_outage: tuple[Instant, Instant] | None = None
         self._write_tasks: set[asyncio.Task[None]] = set()
+        self._write_order = asyncio.Lock()
 
-    def on_verdict(self, verdict: Verdict) -> None:
-        """Record a failover if the verdict has a new leader. The first known leader is not a change, because no failover was observed."""
-        now = self._clock.now()
-        if verdict.situation is SentinelSituation.SWITCHING and self._outage_since is None:
-            self._outage_since = now
+    def on_verdict(self, verdict: Verdict, service: WriteAvailability) -> None:
+        """Record a new leader, and its downtime when that ends. The first known leader is not a change, as no failover was observed."""
         choice = verdict.choice
         leader = verdict.leader
         if choice is None or leader is None:
             return
-        previous = self._leader
-        self._leader = leader
-        has_changed = previous not in (None, leader) and choice.epoch > self._epoch
-        self._epoch = max(self._epoch, choice.epoch)
+        has_changed = self._leader not in (None, leader) and choice.epoch > self._epoch
         if has_changed:
-            self._record_failover(leader, previous, choice.epoch, max(0.0, observer_elapsed_s(self._outage_since or now, now)))
-        if has_changed or verdict.situation is not SentinelSituation.SWITCHING:
-            self._outage_since = None
+            self._replaced = self._leader
+        if has_changed and leader == self._node:
+            self._metrics.failover_ended(self._group, HistoryReason.SENTINEL, FailoverOutcome.DONE)
+        self._leader = leader
+        self._epoch = max(self._epoch, choice.epoch)
+        if service.accepts_writes:
+            self._end_downtime(leader, service.last_outage)
+        elif has_changed:
+            self._record(leader, observer_elapsed_s(service.since, self._clock.now()))
 
-    def _record_failover(self, leader: str, previous: str | None, epoch: int, duration_s: float) -> None:
-        if leader == self._node:
-            self._metrics.failover_ended(self._group, HistoryReason.SENTINEL, FailoverOutcome.DONE, duration_s)
+    def _end_downtime(self, leader: str, outage: tuple[Instant, Instant] | None) -> None:
+        duration_s = 0.0 if outage is None or outage == self._last_outage else observer_elapsed_s(*outage)
+        self._last_outage = outage
+        if self._replaced is not None and leader == self._node:
+            self._metrics.downtime_ended(self._group, duration_s)
+        if self._replaced is not None or (leader == self._node and duration_s >= MIN_RECORDED_OUTAGE_S):
+            self._record(leader, duration_s)
+        self._replaced = None
+
+    def _record(self, leader: str, duration_s: float) -> None:
         wall_s = self._clock.wall_s()
-        sentence = f"Sentinel promoted {leader} to replace {previous}{self.drill_note()}"
-        entry = HistoryEntry(epoch, leader, previous, HistoryReason.SENTINEL, wall_s - duration_s, wall_s, duration_s, None, None, sentence)
+        times = wall_s - duration_s, wall_s, duration_s
+        reason = HistoryReason.BACK if self._replaced is None else HistoryReason.SENTINEL
+        event = "the master was unavailable" if self._replaced is None else f"Sentinel promoted {leader} to replace {self._replaced}"
+        entry = HistoryEntry(self._epoch, leader, self._replaced or leader, reason, *times, None, None, f"{event}{self.drill_note()}")
         task = asyncio.create_task(self._write(entry), name="write history")
         self._write_tasks.add(task)
         task.add_done_callback(self._write_tasks.discard)
 
     async def _write(self, entry: HistoryEntry) -> None:
         try:
-            await append(self._coordinator, self._group, entry)
+            async with self._write_order:
+                await append(self._coordinator, self._group, entry)
         except QuorateError as error:
             sentence = f"cannot write the history of epoch {entry.epoch}: {error}"
             self._audit.note(EventKind.COMMAND_FAILED, self._group, entry.epoch, sentence)

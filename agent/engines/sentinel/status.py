@@ -12,7 +12,7 @@ from agent.reporting.explanation import Explanation, RuleHeld
 from agent.reporting.status import FenceStatus, GroupStatus, MemberStatus, Role, SentinelStatus, VipStatus, WritesStatus
 from agent.reporting.usable_roles import UsableRoles
 from agent.reporting.verdict import with_verdict
-from agent.reporting.write_availability import WriteAvailability, WriteObservation
+from agent.reporting.write_availability import WriteAvailability, WriteObservation, through_vips
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
 
@@ -93,8 +93,29 @@ def writes_of(snapshot: SentinelSnapshot, now: Instant) -> WriteObservation:
     master = next((member for member in _member_statuses(snapshot) if member.role is Role.LEADER), None)
     if master is None or master.state is ServiceState.UNKNOWN:
         return WriteObservation(None, now, snapshot.verdict.sentence, accepts_writes=None)
-    is_up = master.state is ServiceState.PRIMARY
-    return WriteObservation(master.name, now, "" if is_up else master.problem, accepts_writes=is_up)
+    if master.state is ServiceState.PRIMARY:
+        return WriteObservation(master.name, now, accepts_writes=True)
+    return WriteObservation(master.name, now, master.problem, _last_reply_at(snapshot), accepts_writes=False)
+
+
+def service_of(snapshot: SentinelSnapshot, writes: WriteObservation, previous: WriteAvailability | None) -> WriteObservation:
+    """Return whether clients are served. A master that is being replaced has its writes paused, or loses them."""
+    choice = snapshot.verdict.choice
+    reports = (view for view in snapshot.views if choice is not None and view.master == choice.address and not view.problem)
+    if writes.accepts_writes and any(view.is_failing_over for view in reports):
+        return WriteObservation(writes.node, writes.at, "Sentinel is replacing it", _last_reply_at(snapshot), accepts_writes=False)
+    return through_vips(writes, snapshot.vips, snapshot.endpoints, previous) if writes.node == snapshot.node else writes
+
+
+def _last_reply_at(snapshot: SentinelSnapshot) -> Instant | None:
+    """Return when the master last replied to any Sentinel. They report it as down only down-after-milliseconds later."""
+    times = (
+        view.queried_at.after(-instance.last_reply_s)
+        for view in snapshot.views
+        for instance in view.instances
+        if not view.problem and snapshot.members.get(instance.address) == snapshot.verdict.leader
+    )
+    return max(times, key=lambda at: at.boot_ns, default=None)
 
 
 def _serving_remaining_s(snapshot: SentinelSnapshot) -> float | None:

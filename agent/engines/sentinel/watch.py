@@ -34,7 +34,18 @@ from checks.tls_trust import context_for
 log = structlog.get_logger()
 
 SWITCH_MASTER = "+switch-master"
-CHANNELS = (SWITCH_MASTER, "+promoted-slave", "+failover-end", "+config-update-from", "+reset-master", "+odown", "-odown", "+tilt", "-tilt")
+CHANNELS = (
+    SWITCH_MASTER,
+    "+try-failover",
+    "+promoted-slave",
+    "+failover-end",
+    "+config-update-from",
+    "+reset-master",
+    "+odown",
+    "-odown",
+    "+tilt",
+    "-tilt",
+)
 """The events that trigger an immediate poll."""
 UNREACHABLE_REASONS = frozenset({Reason.TIMEOUT, Reason.UNREACHABLE, Reason.UNRESOLVED, Reason.NO_ROUTE, Reason.LOCAL})
 """Failures after which the host may be on the other side of a partition."""

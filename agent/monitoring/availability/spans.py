@@ -9,7 +9,7 @@ from __future__ import annotations
 import heapq
 from collections.abc import Iterator, Mapping, Sequence
 from enum import IntEnum
-from itertools import groupby, pairwise
+from itertools import groupby, pairwise, zip_longest
 from typing import NamedTuple
 
 DAY_MS = 86_400_000
@@ -122,8 +122,9 @@ def _summary(spans: Sequence[Span]) -> Span:
 def reconcile(spans_by_node: Mapping[str, Sequence[Span]]) -> list[Span]:
     """Combine what several nodes have recorded about one group.
 
-    At each moment the primary's own agent is believed, because a partitioned node sees an outage that clients do not. Without its record,
-    an outage outranks the other states, because a node can miss a short one.
+    An outage counts as it was measured by the primary that ended it, as in the group's history. Its predecessor may have been cut off or
+    frozen without knowing it. Otherwise the primary's own agent is believed, because a partitioned node sees an outage that clients do not.
+    Without its record, an outage outranks the other states, because a node can miss a short one.
     """
     if len(spans_by_node) == 1:
         return list(*spans_by_node.values())
@@ -138,7 +139,9 @@ def reconcile(spans_by_node: Mapping[str, Sequence[Span]]) -> list[Span]:
 
 
 def _best_pieces(spans_by_node: Mapping[str, Sequence[Span]]) -> Iterator[Span]:
-    ranked = ((_rank(span, node), span) for node, spans in spans_by_node.items() for span in spans)
+    ranked = (
+        (_rank(span, following, node), span) for node, spans in spans_by_node.items() for span, following in zip_longest(spans, spans[1:])
+    )
     waiting = sorted(ranked, key=lambda entry: entry[1].start_ms, reverse=True)
     boundaries_ms = sorted({time_ms for _, span in waiting for time_ms in (span.start_ms, span.end_ms)})
     begun: list[tuple[int, Span]] = []
@@ -155,7 +158,13 @@ def _best_pieces(spans_by_node: Mapping[str, Sequence[Span]]) -> Iterator[Span]:
             previous = span
 
 
-def _rank(span: Span, node: str) -> int:
-    if span.state is State.HEALTHY and span.note == node:
+def _is_own_service(span: Span, node: str) -> bool:
+    return span.state is State.HEALTHY and span.note == node
+
+
+def _rank(span: Span, following: Span | None, node: str) -> int:
+    if span.state is State.UNHEALTHY and following is not None and following.start_ms == span.end_ms and _is_own_service(following, node):
+        return -1
+    if _is_own_service(span, node):
         return 0
     return {State.UNHEALTHY: 1, State.MAINTENANCE: 2, None: 4}.get(span.state, 3)

@@ -6,3 +6,5 @@ steps:
   - {at: 8s, fault: heal}
 until: 10s
 expect: {acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 0, all_streaming: true}
+downtime_differs:
+  shorter: Only the client is partitioned, which no agent can see.

@@ -23,3 +23,5 @@ steps:
   - {wait: 10s, phase: return, command: switchover main --to h1}
 until: whole
 expect: {outage_s_max: 13, dns_lag_s_max: 2, acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 4, all_streaming: true}
+downtime_differs:
+  shorter: The client caches the name for its TTL.

@@ -25,3 +25,6 @@ steps:
       eventually recorded fenced "entry['lost_bytes'] is None"
 until: whole
 expect: {writable_overlap_s_max: 0, leader_changes: 1, all_streaming: true}
+downtime_differs:
+  longer: The client still reaches the old primary, while the majority cannot and counts it as down.
+  shorter_in_uptime: The outage begins during a pause, which counts as maintenance.

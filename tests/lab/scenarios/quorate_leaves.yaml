@@ -12,3 +12,5 @@ steps:
   - {at: 12s, host: h1, shell: "test $(psql -XAtc 'SELECT pg_is_in_recovery()') = f; test -z \"$(psql -XAtc 'SHOW synchronous_standby_names')\""}
 until: 14s
 expect: {outage_s_max: 3, acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 0, all_streaming: true}
+downtime_differs:
+  shorter: No agent runs at the end, so none can report.

@@ -369,7 +369,7 @@ async def test_write_stall_is_recorded_when_it_ends_unless_it_was_brief(harness:
         harness.reporter.on_decision(observed, decide(Memory(), observed, now), now)
     entries = await harness.history()
     assert [(e.epoch, e.reason, e.sentence) for e in entries] == [(3, HistoryReason.BACK, "the disk of /data is full")] * entry_count
-    assert all(entry.duration_s == pytest.approx(stall_s + 0.2) for entry in entries)
+    assert all(entry.duration_s == pytest.approx(stall_s) for entry in entries)
 
 
 @pytest.mark.parametrize("awaited", [("pg2", "?quorate nobody"), ("?quorate nobody",)])
@@ -457,7 +457,34 @@ async def test_history_waits_until_the_service_is_seen_to_accept_writes(harness:
     harness.iterate(takeover.record)
     (entry,) = await harness.history()
     assert entry.timeline == 2
-    assert entry.duration_s == pytest.approx(0.3), "downtime ends at the promotion, not when it is observed"
+    assert entry.duration_s == pytest.approx(5.3), "downtime ends when service is observed, not at the promotion"
+
+
+@pytest.mark.parametrize(
+    ("service", "member"),
+    [
+        ({"write_refusal": "NOREPLICAS"}, {}),
+        ({"sync_names": ("pg1",), "replicas": ()}, {}),
+        ({}, {"vips": (VipView("vip", present=False),)}),
+    ],
+    ids=["refusal", "synchronous standby", "VIP"],
+)
+async def test_downtime_lasts_until_the_new_primary_serves_clients(harness: Harness, service: dict, member: dict) -> None:
+    takeover = take_lease()
+    harness.is_writable = False
+    harness.iterate(OLD_LEASE, takeover)
+    harness.finish(takeover)
+    harness.finish(promote())
+    harness.is_writable = True
+    view = harness.view(takeover.record)
+    for second, service_changes, member_changes in ((100, service, member), (103, service, member), (112, {}, {})):
+        now = harness.clock.instant = at(second)
+        members = {"pg2": replace(view.members["pg2"], heartbeat_at=now, **member_changes)}
+        current = replace(view, members=members, service=replace(view.service, **{"polled_at": now, "sync_names": (), **service_changes}))
+        harness.reporter.on_decision(current, replace(decide(Memory(), current, now), commands=()), now)
+        assert [entry.duration_s for entry in await harness.history()] == [pytest.approx(second - 99.7)]
+    assert harness.metric('quorate_failover_duration_seconds_sum{group="pg-main"}') == pytest.approx(12.3)
+    assert [kind for kind, _, _ in harness.events].count(EventKind.LEADER_CHANGED) == 1
 
 
 async def test_every_vip_state_change_is_an_event(harness: Harness) -> None:

@@ -61,7 +61,8 @@ def metrics() -> Metrics:
 def record_all_metrics(metrics: Metrics) -> None:
     """Record a sample for every counter and histogram, so that each has a series."""
     metrics.check_ran(ALIVE, Status.HEALTHY, 0.002, WALL_S)
-    metrics.failover_ended("pg-main", HistoryReason.CRASHED, FailoverOutcome.DONE, 0.4)
+    metrics.failover_ended("pg-main", HistoryReason.CRASHED, FailoverOutcome.DONE)
+    metrics.downtime_ended("pg-main", 0.4)
     metrics.service_fenced("pg-main", FenceLayer.WATCHDOG)
     metrics.lease_renewed("pg-main", 0.003)
     metrics.action_ended(PromoteService, ActionOutcome.DONE, 0.11)
@@ -159,7 +160,7 @@ def test_recorded_events_increment_their_metrics(metrics: Metrics) -> None:
     metrics.check_ran(ALIVE, Status.UNHEALTHY, 2.0, WALL_S + 5)
     metrics.check_ran(ALIVE, Status.UNKNOWN, 2.0, WALL_S + 6)
     metrics.check_ran(ALIVE, Status.DEGRADED, 2.0, WALL_S + 7)
-    metrics.failover_ended("pg-main", HistoryReason.CRASHED, FailoverOutcome.FAILED, None)
+    metrics.failover_ended("pg-main", HistoryReason.CRASHED, FailoverOutcome.FAILED)
     labels = {"check": "pg-alive", "kind": "postgres", "level": "liveness"}
     series = scrape(metrics)
     assert value(series, "quorate_check_runs_total", **labels) == 4
@@ -187,7 +188,8 @@ def test_removed_checks_and_groups_leave_no_series(metrics: Metrics) -> None:
     metrics.check_ran(ALIVE, Status.HEALTHY, 0.1, WALL_S)
     metrics.lease_renewed("pg-main", 0.1)
     metrics.service_fenced("pg-main", FenceLayer.SEAL)
-    metrics.failover_ended("pg-main", HistoryReason.EXPIRED, FailoverOutcome.DONE, 1.0)
+    metrics.failover_ended("pg-main", HistoryReason.EXPIRED, FailoverOutcome.DONE)
+    metrics.downtime_ended("pg-main", 1.0)
     series = scrape(metrics, replace(document(), checks=(check_status("gateway", "tcp"),), groups=()))
     remaining = {dict(labels).get("check") or dict(labels).get("group") for _, labels in series}
     assert remaining == {"gateway", None}

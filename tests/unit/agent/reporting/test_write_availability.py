@@ -6,7 +6,7 @@ import pytest
 
 from agent.decision.lease import LeaseState
 from agent.decision.replication.durability import SyncWait
-from agent.decision.view import MemberView, Observation, ServiceState, ServiceView, View, VoteView
+from agent.decision.view import MemberView, Observation, PrimarySighting, ServiceState, ServiceView, View, VoteView
 from agent.reporting.write_availability import WriteAvailability, WriteObservation, next_availability, observe_writes
 from agent.toolkit.instant import Instant
 from tests.unit.agent.reporting.samples import NOW, leading_view, member
@@ -58,6 +58,9 @@ def test_node_that_alone_cannot_reach_the_primary_trusts_the_leaders_heartbeat()
     partitioned = standby_view(
         observation=observation_of_leader(writable=False, since_s=3.0), members=leader_heartbeat(ServiceState.PRIMARY)
     )
+    assert observed_writes(partitioned)[0] is False, "no other voter sees it accept writes"
+    members = {name: replace(each, sightings=(PrimarySighting("pg1", 3, 0.1),)) for name, each in partitioned.members.items()}
+    partitioned = replace(partitioned, members=members)
     assert observed_writes(partitioned) == (True, "pg1", "")
     votes = {name: VoteView(name, 1, 3, down=True) for name in ("pg2", "edge1")}
     assert observed_writes(replace(partitioned, votes=votes))[0] is False, "a majority cannot use the primary"
@@ -91,7 +94,9 @@ def test_write_outage_lasts_from_the_last_write_to_the_next() -> None:
     for second, taken, node in ((0, True, "pg1"), (1, True, "pg1"), (2, False, "pg1"), (3, None, "pg1"), (4, False, None)):
         writes = next_availability(writes, WriteObservation(node, at(second), accepts_writes=taken))
     assert (writes.accepts_writes, writes.since, writes.last_outage) == (False, at(1), None)
-    expected = WriteAvailability(accepts_writes=True, node="pg2", since=at(9), last_write_at=at(9), last_outage=(at(1), at(9)))
+    expected = WriteAvailability(
+        accepts_writes=True, node="pg2", since=at(9), last_write_at=at(9), last_outage=(at(1), at(9)), last_writer="pg2"
+    )
     writes = next_availability(writes, WriteObservation("pg2", at(9), accepts_writes=True))
     assert writes == expected
     assert next_availability(writes, WriteObservation("pg2", at(10), accepts_writes=True)).since == at(9)
@@ -109,13 +114,32 @@ def test_outage_starts_at_the_crash_time_that_the_agent_reports() -> None:
     assert next_availability(writes, WriteObservation("pg2", at(6), accepts_writes=True)).last_outage == (at(3), at(6))
 
 
-@pytest.mark.parametrize(("reported_s", "start_s"), [(1.95, 1.9), (6.0, 1.0)], ids=["crash", "fenced long after the probe failed"])
-def test_report_that_follows_a_failed_probe_at_once_corrects_the_start_of_the_outage(reported_s: float, start_s: float) -> None:
-    writes = next_availability(None, WriteObservation("pg1", at(1), accepts_writes=True))
-    writes = next_availability(writes, WriteObservation("pg1", at(1.9), "connection refused", accepts_writes=False))
-    for second in (reported_s, reported_s + 0.2):
-        writes = next_availability(writes, WriteObservation("pg1", at(second), "PostgreSQL is down", at(second), accepts_writes=False))
-    assert next_availability(writes, WriteObservation("pg2", at(9), accepts_writes=True)).last_outage == (at(start_s), at(9))
+@pytest.mark.parametrize(("seen_s", "start_s"), [(-1.1, -0.1), (-2.1, -1.6)], ids=["refused", "timed out"])
+def test_first_failed_probe_dates_the_outage(seen_s: float, start_s: float) -> None:
+    view = standby_view(observation=observation_of_leader(writable=False, since_s=0.1), seen_writing={"pg1": at(seen_s)})
+    assert observe_writes(view, None, NOW).stopped_at == at(start_s)
+
+
+@pytest.mark.parametrize("state", [ServiceState.PRIMARY, ServiceState.CRASHED])
+def test_heartbeat_that_arrives_after_a_stall_does_not_shorten_the_outage(state: ServiceState) -> None:
+    view = standby_view(observation=replace(observation_of_leader(writable=True), probed_at=at(-8)), members=leader_heartbeat(state))
+    writes = next_availability(None, WriteObservation("pg1", at(-8), accepts_writes=True))
+    writes = next_availability(writes, observe_writes(view, None, NOW))
+    assert next_availability(writes, WriteObservation("pg1", at(1), accepts_writes=False)).since == at(-7)
+
+
+def test_one_heartbeat_against_a_failed_probe_does_not_end_an_outage() -> None:
+    writes = next_availability(None, WriteObservation("pg1", at(0), accepts_writes=False))
+    for second, expected in ((5, False), (5, False), (6, True)):
+        writes = next_availability(writes, WriteObservation("pg1", at(second), accepts_writes=True, is_contested=True))
+        assert writes.accepts_writes is expected
+
+
+def test_unknown_state_of_the_same_primary_is_no_outage() -> None:
+    writes = None
+    for second, taken in ((0, True), (1, None), (60, True)):
+        writes = next_availability(writes, WriteObservation("pg1", at(second), accepts_writes=taken))
+    assert writes.last_outage is None
 
 
 def test_state_of_the_successor_does_not_move_the_start_of_the_outage() -> None:

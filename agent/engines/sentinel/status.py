@@ -15,6 +15,9 @@ from agent.reporting.verdict import with_verdict
 from agent.reporting.write_availability import WriteAvailability, WriteObservation, through_vips
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
+PING_INTERVAL_S = 1.0
+"""How often a Sentinel pings the master."""
+
 
 @dataclass(frozen=True, slots=True)
 class SentinelSnapshot:
@@ -95,22 +98,22 @@ def writes_of(snapshot: SentinelSnapshot, now: Instant) -> WriteObservation:
         return WriteObservation(None, now, snapshot.verdict.sentence, accepts_writes=None)
     if master.state is ServiceState.PRIMARY:
         return WriteObservation(master.name, now, accepts_writes=True)
-    return WriteObservation(master.name, now, master.problem, _last_reply_at(snapshot), accepts_writes=False)
+    return WriteObservation(master.name, now, master.problem, _stopped_at(snapshot), accepts_writes=False)
 
 
 def service_of(snapshot: SentinelSnapshot, writes: WriteObservation, previous: WriteAvailability | None) -> WriteObservation:
     """Return whether clients are served. A master that is being replaced has its writes paused, or loses them."""
     choice = snapshot.verdict.choice
-    reports = (view for view in snapshot.views if choice is not None and view.master == choice.address and not view.problem)
-    if writes.accepts_writes and any(view.is_failing_over for view in reports):
-        return WriteObservation(writes.node, writes.at, "Sentinel is replacing it", _last_reply_at(snapshot), accepts_writes=False)
+    replaced = {master.address for view in snapshot.views if view.is_failing_over and not view.problem for master in view.instances[:1]}
+    if writes.accepts_writes and choice is not None and choice.address in replaced:
+        return WriteObservation(writes.node, writes.at, "Sentinel is replacing it", _stopped_at(snapshot), accepts_writes=False)
     return through_vips(writes, snapshot.vips, snapshot.endpoints, previous) if writes.node == snapshot.node else writes
 
 
-def _last_reply_at(snapshot: SentinelSnapshot) -> Instant | None:
-    """Return when the master last replied to any Sentinel. They report it as down only down-after-milliseconds later."""
+def _stopped_at(snapshot: SentinelSnapshot) -> Instant | None:
+    """Estimate when the master stopped, between its last reply and the next ping. Sentinel reports it as down much later."""
     times = (
-        view.queried_at.after(-instance.last_reply_s)
+        view.queried_at.after(min(0.0, PING_INTERVAL_S / 2 - instance.last_reply_s))
         for view in snapshot.views
         for instance in view.instances
         if not view.problem and snapshot.members.get(instance.address) == snapshot.verdict.leader

@@ -8,3 +8,5 @@ steps:
   - {at: 1s, fault: kill_agent, host: leader, stay: dead}
 until: 9s
 expect: {vip_overlap_s_max: 0, leader_changes: 1}
+downtime_differs:
+  longer: The service is observed through its agent, which is dead, and it serves until its VIP expires.

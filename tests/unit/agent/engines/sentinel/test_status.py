@@ -5,7 +5,7 @@ from dataclasses import replace
 from agent.decision.findings import WRONG_ROUTE, Source, fault
 from agent.decision.view import EndpointView, ServiceState, VipView
 from agent.engines.sentinel.rules import PollOutcome, RedisView, SentinelView, evaluate
-from agent.engines.sentinel.status import SentinelSnapshot, explanation_of, serves_of, status_of, writes_of
+from agent.engines.sentinel.status import SentinelSnapshot, explanation_of, serves_of, service_of, status_of, writes_of
 from agent.reporting.status import GroupStatus, Role, StatusDocument, from_json, to_json
 from agent.reporting.write_availability import next_availability
 from agent.toolkit.instant import NANOSECONDS, Instant
@@ -107,3 +107,12 @@ def test_lasting_problem_of_a_route_degrades_the_group_and_a_warning_does_not() 
     assert (unverified.warnings, unverified.members[0].healthy) == (("traefik db: no API",), True)
     faults = (fault(Source.ROUTE, WRONG_ROUTE, "wrong", node="r1"),)
     assert [member.problem for member in group_status(replace(snapshot, route_faults=faults)).members] == ["wrong", "", ""]
+
+
+def test_downtime_lasts_from_the_last_reply_until_sentinel_names_the_new_master() -> None:
+    failing_over = replace(VIEW, is_failing_over=True, instances=(replace(INSTANCES[0], last_reply_s=30.5), INSTANCES[1]))
+    before = make_snapshot(failing_over)
+    observation = service_of(before, writes_of(before, NOW), None)
+    assert (observation.accepts_writes, observation.stopped_at) == (False, NOW.after(-30))
+    after = make_snapshot(replace(failing_over, master="b:1"))
+    assert service_of(after, writes_of(after, NOW), None).accepts_writes, "Sentinel only reconfigures the replicas now"

@@ -107,7 +107,8 @@ def test_time_that_was_not_observed_neither_earns_a_budget_nor_meets_an_objectiv
 @pytest.mark.parametrize(
     ("records", "expected", "outages"),
     [
-        pytest.param(("HHH-------", "hhuuuuHHHH", "hhuuuuuhhh"), "hhhuuuhhhh", 1, id="a dead host"),
+        pytest.param(("HHH-------", "hhuuuuHHHH", "hhuuuuuhhh"), "hhuuuuhhhh", 1, id="a dead host"),
+        pytest.param(("HHHHHHHHhh", "hhuuuuHHHH", "hhuuuuuhhh"), "hhuuuuhhhh", 1, id="a frozen host"),
         pytest.param(("HHHHHHHHHH", "hhhhhhhhhh", "hhuuuuuhhh"), "hhhhhhhhhh", 0, id="a partitioned witness"),
         pytest.param(("HHHuhhhhhh", "hhhhHHHHHH", "hhhhhhhhhh"), "hhhuhhhhhh", 1, id="an outage that only one node saw"),
         pytest.param(("HHuu--mmHH", "h--uu-hmmh", "----------"), "hhuuu-mmhh", 1, id="restarts and a pause"),

@@ -364,6 +364,15 @@ groups:                                # failover groups, each with one lease an
       #first: dfw                      # with coordination.consul.sites: the site in which the group is bootstrapped
       #sync_standby: same_site         # with one Consul cluster: same_site, or other_site to lose no write with a site
       #failover_delay: 1m              # with one Consul cluster: how long other sites wait before they take an expired lease
+    #client:                           # the connection that applications use; tested through its route, and against every candidate
+      #dsn: host=db.example.test dbname=app user=app   # Postgres
+      #query: SELECT 1 FROM orders LIMIT 1   # Postgres; read-only, and its result is ignored
+      #password_file: /etc/quorate/app.password   # Postgres and Redis
+      #host: cache.example.test        # Redis
+      #port: 6379                      # Redis
+      #user: default                   # Redis
+      #url: http://app.example.test/health   # a service
+      #tls: {ca: /etc/quorate/tls/ca.pem}   # Redis and a service; the TLS keys are those of the http check
     #backups:                          # scheduled backups; set pgbackrest for Postgres, or restic for Redis
       #pgbackrest:                     # repositories, encryption and retention are set in its own file
         #stanza: pg-main               # default: the name of the group
@@ -387,14 +396,15 @@ groups:                                # failover groups, each with one lease an
         #rto: 15m                      # longest acceptable duration of a restore
         #rpo: 5m                       # longest acceptable time until a write is in the repository
     #drills:                           # without a schedule, a drill runs only by `quorate drill`
-      #client:                         # the address that applications use; default for Postgres and Redis: the members
-        #dsn: host=db.example.test dbname=app user=drill   # Postgres
-        #password_file: /etc/quorate/drill.password   # Postgres and Redis
-        #host: cache.example.test      # Redis
-        #port: 6379                    # Redis
-        #user: default                 # Redis
-        #url: http://app.example.test/health   # a service
-        #tls: {ca: /etc/quorate/tls/ca.pem}   # Redis and a service; the TLS keys are those of the http check
+      #client:                         # as above; default: the group's client, or else, for Postgres and Redis, the members
+        #dsn: host=db.example.test dbname=app user=drill
+        #query: SELECT 1               # used only if the group has no client of its own
+        #password_file: /etc/quorate/drill.password
+        #host: cache.example.test
+        #port: 6379
+        #user: default
+        #url: http://app.example.test/health
+        #tls: {ca: /etc/quorate/tls/ca.pem}
       #only_while: ha                  # a gate that must be open
       #switchover:
         #schedule: "0 10 * * 2"

@@ -27,6 +27,7 @@ from agent.configuration.parsing.document import Tree
 from agent.configuration.routing_kinds import Dns, with_kinds
 from agent.configuration.section import Name, Section
 from agent.configuration.sections.backups import Backups
+from agent.configuration.sections.client import Client
 from agent.configuration.sections.coordination import Coordination
 from agent.configuration.sections.drills import Drills, Objectives
 from agent.configuration.sections.gates import Gate, Ha
@@ -336,6 +337,8 @@ class Group(Section):
     """How to fence an old primary from another host. Default: no remote fencing."""
     follows_leader: tuple[FollowsLeaderEntry, ...] = ()
     """Client routing (VIPs, DNS records, proxies) and hooks that follow the leader."""
+    client: Client | None = None
+    """The connection that applications use. It is tested through its route, and against every candidate. Default: `drills.client`."""
     backups: Backups | None = None
     """Scheduled backups. Default: none."""
     objectives: Objectives = Objectives()
@@ -355,6 +358,14 @@ class Group(Section):
     def has_external_failover(self) -> bool:
         """Whether another system, such as Sentinel, manages the group's failover, so that quorate only follows it."""
         return self.engine in EXTERNAL_FAILOVER_ENGINES
+
+    @property
+    def application_client(self) -> Client | None:
+        return self.client or self.drill_client
+
+    @property
+    def drill_client(self) -> Client | None:
+        return self.client if self.drills is None else self.drills.client or self.client
 
     @property
     def standby_timeout_s(self) -> float:

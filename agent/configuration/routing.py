@@ -62,6 +62,13 @@ def managed_dns_names(dns: DnsOptions) -> tuple[str, ...]:
     return dns.full_names if isinstance(dns, ZonedOptions) else tuple(f"{name}.query.consul" for name in dns.names)
 
 
+def leader_hosts(group: Group) -> frozenset[str]:
+    """Return the VIPs and DNS names that lead to the leader, in whichever site that is."""
+    vips = (str(ip_interface(vip.address).ip) for vip in vips_of(group) if vip.options.site is None)
+    entries = (entry.dns for entry in group.follows_leader if entry.dns is not None and applies_in(None, entry.dns))
+    return frozenset((*vips, *(name.lower().rstrip(".") for dns in entries for name in managed_dns_names(dns))))
+
+
 def dns_options_of(group: Group, dns: DnsOptions) -> DnsOptions:
     """Return the options of one of the group's entries, such that its route has a name that no earlier entry's has."""
     entries = (entry.dns for entry in group.follows_leader if entry.dns is not None and entry.dns.provider == dns.provider)

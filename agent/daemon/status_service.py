@@ -33,6 +33,7 @@ from agent.reporting.explanation import Explanation, build_explanation
 from agent.reporting.group_status import build_group_status, reason_statuses, sync_wait_status
 from agent.reporting.group_watch import GroupWatch
 from agent.reporting.other_nodes import with_hosts
+from agent.reporting.readiness import readiness_of, with_client_route
 from agent.reporting.state_report import state_report
 from agent.reporting.status import (
     CoordinationStatus,
@@ -176,12 +177,12 @@ class StatusService:
         sync_wait = sync_wait_status(decision.sync_wait, now)
         restart = loop.context.runtime_state.restart_reason
         full_status = replace(status, members=members, blockers=blockers, reasons=reasons, sync_wait=sync_wait, restart_wanted=restart)
-        full_status = replace(full_status, findings=(*results, *status.findings))
+        full_status = with_client_route(replace(full_status, findings=(*results, *status.findings)), view, now)
         watch = self._parts.watches.setdefault(name, GroupWatch())
         watch.observe(view, decision.sync_wait, now, self._parts.clock.wall_s())
-        return complete_status(
-            watch, full_status, view, decision.forecast.candidates, now, advice(decision.context, self._parts.clock.wall_s())
-        )
+        wall_s = self._parts.clock.wall_s()
+        full_status = complete_status(watch, full_status, view, decision.forecast.candidates, now, advice(decision.context, wall_s))
+        return replace(full_status, readiness=readiness_of(full_status, view, wall_s))
 
     def _with_known_heartbeat_age(self, member: MemberStatus, now: Instant) -> MemberStatus:
         """Clear the heartbeat age of a member that has not reported since this agent started, because its true age is unknown."""

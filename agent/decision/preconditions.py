@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from agent.decision.findings import Finding
 
 VIP_LINK = "vip_link"
 """The only precondition whose failure makes a leader hand over."""
+CLIENT_CONNECTION = "client_connection"
+CLIENT_ROUTE = "client_route"
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,6 +31,25 @@ class LoginAnswer:
 
 
 @dataclass(frozen=True, slots=True)
+class ClientReport:
+    """What a node found when it connected as the application."""
+
+    epoch: int | None = None
+    """The epoch whose primary it has tried to reach through the route."""
+    problem: str = ""
+    """Why that failed. Empty if the primary answered."""
+    is_route_broken: bool = False
+    """The route leads nowhere, or to another server. Any other problem may concern only this node."""
+    is_required: bool = False
+    """The route has worked before, or every node has a `client`. A `drills.client` alone may never have been meant for this test."""
+    works_on: tuple[str, ...] = ()
+    """The candidates that have accepted the connection."""
+
+    def sentence(self, node: str, leader: str) -> str:
+        return f"the application's connection does not reach {leader} from {node} ({self.problem})"
+
+
+@dataclass(frozen=True, slots=True)
 class PreconditionReport:
     """The part of a heartbeat that has a node's results."""
 
@@ -42,3 +63,7 @@ class PreconditionReport:
     """An ID, while this node asks the others to log in to its server."""
     login_answers: tuple[LoginAnswer, ...] | None = None
     """None if this node answers no such requests."""
+    client: ClientReport | None = None
+    """None if this node does not try the application's connection."""
+    tested_wall_s: float | None = field(default=None, compare=False)
+    """The time of its oldest result that could make a member unfit, or None if one is missing. It can wait for the next heartbeat."""

@@ -208,8 +208,9 @@ class GroupLoop:
 
     def set_preconditions(self, report: PreconditionReport) -> None:
         """Record the results of this node's preconditions, and publish them immediately if they have changed."""
-        if report != self._runtime_state.preconditions:
-            self._runtime_state.preconditions = report
+        has_changed = report != self._runtime_state.preconditions
+        self._runtime_state.preconditions = report
+        if has_changed:
             self._publish_soon()
             self.wake()
 

@@ -159,7 +159,9 @@ class JobRunner:
 
     def _has_sentinel_drills(self) -> bool:
         groups = self._host.configuration.groups.items()
-        return any(group.has_external_failover and group.drills is not None and self._host.groups.has_group(name) for name, group in groups)
+        return any(
+            group.has_external_failover and (group.drills or group.client) and self._host.groups.has_group(name) for name, group in groups
+        )
 
     async def _apply_snapshot(self, watched: _WatchedStore, snapshot: Snapshot) -> None:
         host = self._host

@@ -37,7 +37,7 @@ class Jobs:
             self._runner.reconfigure()
         elif (
             self.host.splits
-            or any(group.backups is not None or group.drills is not None for group in groups)
+            or any(group.backups or group.drills or (group.has_external_failover and group.client) for group in groups)
             or await in_thread(self._has_leftovers)
         ):
             self._load()

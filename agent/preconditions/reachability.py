@@ -26,7 +26,7 @@ from checks.network import LOGIN_REJECTIONS, Failure, ProbeFailed, Progress, Rea
 from checks.tcp import try_connect
 
 TIMEOUT_S = 3.0
-_TRANSIENT = frozenset({Reason.STARTING, Reason.STOPPING, Reason.FULL, Reason.LOCAL, Reason.FAILED})
+TRANSIENT = frozenset({Reason.STARTING, Reason.STOPPING, Reason.FULL, Reason.LOCAL, Reason.FAILED})
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,7 +112,7 @@ async def _observe_running(context: Context, attempts: _Attempts, name: str) -> 
     is_leader = view.lease.record is not None and view.lease.record.holder == name
     if name == context.node or candidacy is None or not (is_leader or (candidacy.priority > 0 and not candidacy.nofailover)):
         return None
-    before = _running_member(context, name)
+    before = running_member(context, name)
     if before is None:
         return unknown(name, f"{context.node} does not test {name} while that is not running normally")
     rules = None if before.inventory is None else before.inventory.access_rules
@@ -123,21 +123,33 @@ async def _observe_running(context: Context, attempts: _Attempts, name: str) -> 
         return passed(name)
     sentence = _sentence(context.node, name, failures)
     reasons = {failure.reason for failure in failures.values()}
-    after = _running_member(context, name)
-    may_be_restarting = after is None or after.state is not before.state or _is_in_maintenance(view)
-    if reasons <= _TRANSIENT or (may_be_restarting and not reasons & LOGIN_REJECTIONS):
+    if reasons <= TRANSIENT or (may_be_restarting(context, name, before.state) and not reasons & LOGIN_REJECTIONS):
         return unknown(name, sentence)
     failing.add(name)
-    if candidacy.is_in_standby_site or context.node not in view.group.voters:
+    return blame(context, name, sentence)
+
+
+def may_be_restarting(context: Context, name: str, state_before: ServiceState) -> bool:
+    """Return whether a failed connection to a member proves nothing."""
+    assert context.view is not None
+    member = running_member(context, name)
+    return member is None or member.state is not state_before or is_in_maintenance(context.view)
+
+
+def blame(context: Context, name: str, sentence: str) -> Observation:
+    """Return a failure that makes a member unfit, unless a standby site is involved."""
+    view = context.view
+    assert view is not None
+    if view.group.members[name].is_in_standby_site or context.node not in view.group.voters:
         return failed(name, sentence, member="", severity=Severity.WARNING, consequence="a standby site could not follow or take over")
     return failed(name, sentence, member=name)
 
 
-def _is_in_maintenance(view: View) -> bool:
+def is_in_maintenance(view: View) -> bool:
     return view.lease.record is not None and view.lease.record.paused and not planned_change(view)
 
 
-def _running_member(context: Context, name: str) -> MemberView | None:
+def running_member(context: Context, name: str, *, has_failed: bool = False) -> MemberView | None:
     """Return the member's heartbeat if it is fresh and shows a server that should accept connections.
 
     A standby that does not stream may have been started without a port. But one that has failed before stays under test, because it must
@@ -151,7 +163,7 @@ def _running_member(context: Context, name: str) -> MemberView | None:
         return None
     if view.group.engine == "service":
         return None if member.preconditions is None else member  # an agent opens its API shortly after its first heartbeat
-    is_settled = member.receiving or member.is_delayed or name in context.memory.get("failing", ())
+    is_settled = member.receiving or member.is_delayed or has_failed or name in context.memory.get("failing", ())
     return member if member.state is ServiceState.PRIMARY or (member.state is ServiceState.STANDBY and is_settled) else None
 
 

@@ -13,14 +13,17 @@ from agent.configuration.model import Configuration
 from agent.decision.election.fitness import planned_change
 from agent.decision.event_kind import EventKind
 from agent.decision.findings import STARTING, Finding, FindingState
+from agent.decision.preconditions import CLIENT_CONNECTION, ClientReport
 from agent.decision.severity import Severity
-from agent.decision.view import View
+from agent.decision.view import ServiceState, View
 from agent.engines.contract import SupportsSettings
 from agent.preconditions.catalogue import applicable
+from agent.preconditions.client.attempts import ClientAttempts
 from agent.preconditions.definition import DEFAULT_INTERVAL_S, RunningAgent, Scope
 from agent.preconditions.login_requests import LoginRequests
 from agent.preconditions.results import report_of
 from agent.preconditions.testing import Tester
+from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.threads import in_thread
 from agent.toolkit.waiting import cancel_and_wait
 
@@ -28,6 +31,7 @@ FIRST_TEST_WITHIN_S = 3.0
 """The first tests after a start or reload are spread over this time."""
 MIN_INTERVAL_S = 0.5
 FAILING_INTERVAL_S = 5.0
+PUBLISH_INTERVAL_S = 10.0
 STOP_TIMEOUT_S = 0.2
 
 
@@ -45,6 +49,11 @@ class PreconditionRunner:
         """For each group, the last planned change of leader, and the task that repeats the tests for it."""
         self._tested_for: dict[str, str] = {}
         self._login_requests: dict[str, LoginRequests] = {}
+        self._clients: dict[str, ClientAttempts] = {}
+        self._tested_at: dict[Tester, Instant] = {}
+        """When each test that can make a member unfit last ran, if it had to."""
+        self._published: dict[str, tuple[Instant, ClientReport | None]] = {}
+        self._states: dict[str, ServiceState] = {}
 
     async def reconfigure(self, configuration: Configuration) -> None:
         """Start the tests that apply to the configuration. Those that applied before keep their results until they have run again."""
@@ -59,6 +68,9 @@ class PreconditionRunner:
         }
         self._untested = critical - ({*self._testers} - self._untested)
         self._testers = testers
+        self._tested_at = {tester: moment for tester, moment in self._tested_at.items() if tester in testers}
+        clients = (tester.context for tester in testers if tester.precondition.name == CLIENT_CONNECTION)
+        self._clients = {context.group_name: ClientAttempts.of(context) for context in clients}
         self._tasks = [
             asyncio.create_task(self._repeat(tester), name=f"precondition {tester.precondition.name}")
             for tester in testers
@@ -99,6 +111,11 @@ class PreconditionRunner:
     def _on_view(self, group: str, view: View) -> None:
         if group in self._login_requests:
             self._login_requests[group].on_view(view)
+        if group in self._clients:
+            self._clients[group].on_view(view)
+        if self._states.get(group) is not view.service.state:  # another role has other tests
+            self._states[group] = view.service.state
+            self._publish(group)
         change = planned_change(view)
         last_change, task = self._changes.get(group, ("", None))
         if change and change != last_change:
@@ -107,12 +124,21 @@ class PreconditionRunner:
             self._changes[group] = change, asyncio.create_task(self._test_successor(group, change), name="test the successor")
 
     async def _test_successor(self, group: str, change: str) -> None:
-        testers = (
-            tester for tester in self._testers if tester.precondition.rules_out_successor and tester.context.group_name in ("", group)
-        )
-        await asyncio.gather(*(self._test(tester, counts_at_once=True) for tester in testers))
+        await asyncio.gather(*(self._test(tester, counts_at_once=True) for tester in self._fitness_testers(group)))
         self._tested_for[group] = change
         self._publish()
+
+    def _fitness_testers(self, group: str) -> list[Tester]:
+        return [tester for tester in self._testers if tester.precondition.rules_out_successor and tester.context.group_name in ("", group)]
+
+    def _tested_wall_s(self, group: str) -> float | None:
+        testers = [tester for tester in self._fitness_testers(group) if tester.precondition.scope.is_published]
+        moments = [self._tested_at.get(tester) for tester in testers if tester.precondition.runs_while(tester.context)]
+        moments += self._clients[group].passes().values() if group in self._clients else ()
+        if self._untested or None in moments:
+            return None
+        now = self._parts.clock.now()
+        return round(self._parts.clock.wall_s() - max((observer_elapsed_s(moment, now) for moment in moments if moment), default=0.0), 1)
 
     def results(self) -> tuple[Finding, ...]:
         """Return all results of this node. A group's comparisons are as recent as its last status."""
@@ -121,16 +147,34 @@ class PreconditionRunner:
     async def _repeat(self, tester: Tester) -> None:
         await asyncio.sleep(FIRST_TEST_WITHIN_S * self._parts.clock.fraction())
         await self._test(tester)
+        pause = ClientAttempts.of(tester.context).pause if tester.precondition.name == CLIENT_CONNECTION else asyncio.sleep
         while tester.precondition.scope is not Scope.FILE:
-            await asyncio.sleep(_interval_s(tester))
+            await pause(_interval_s(tester))
             await self._test(tester)
 
     async def _test(self, tester: Tester, *, counts_at_once: bool = False) -> None:
+        tests_fitness = tester.precondition.rules_out_successor and tester.precondition.runs_while(tester.context)
         before = await tester.run(counts_at_once=counts_at_once)
+        is_first = tester not in self._tested_at
+        if tests_fitness:
+            self._tested_at[tester] = self._parts.clock.now()
+        else:
+            self._tested_at.pop(tester, None)
         if tester.results != before or tester in self._untested:
             self._untested.discard(tester)
             self._log_changes(before, tester.results)
             self._publish()
+        elif tests_fitness and (is_first or self._has_news(tester)):
+            self._publish(tester.context.group_name)
+
+    def _has_news(self, tester: Tester) -> bool:
+        """Return whether a run with the same results is published, for its time or for the client's report."""
+        group = tester.context.group_name
+        published_at, client = self._published.get(group, (None, None))
+        if published_at is None:
+            return False
+        is_old = observer_elapsed_s(published_at, self._parts.clock.now()) >= PUBLISH_INTERVAL_S
+        return is_old or (group in self._clients and self._clients[group].report() != client)
 
     def _log_changes(self, before: tuple[Finding, ...], after: tuple[Finding, ...]) -> None:
         was_failing = {(result.name, result.subject) for result in before if result.state == FindingState.FAILED}
@@ -142,12 +186,18 @@ class PreconditionRunner:
             fields = {"precondition": result.name, "subject": result.subject, "state": result.state}
             self._parts.audit.note(EventKind.PRECONDITION_CHANGED, result.group or None, None, sentence, **fields)
 
-    def _publish(self) -> None:
+    def _publish(self, group: str = "") -> None:
+        """Give the results to one group, or to all."""
         published = [result for tester in self._testers if tester.precondition.scope.is_published for result in tester.results]
         for name, loop in self._parts.groups.items():
+            if group not in ("", name):
+                continue
             report = report_of(
                 (result for result in (*published, *self._starting()) if result.group in ("", name)), self._tested_for.get(name, "")
             )
+            client = self._clients[name].report() if name in self._clients else None
+            self._published[name] = self._parts.clock.now(), client
+            report = replace(report, client=client, tested_wall_s=self._tested_wall_s(name))
             loop.set_preconditions(self._login_requests[name].added_to(report) if name in self._login_requests else report)
 
 

@@ -1,10 +1,11 @@
-"""Checks that clients can use a group: its primary accepts writes, and client routing points to it.
+"""Checks that clients can use a group: its primary accepts writes, client routing points to it, and its `client` reaches it.
 
 The functions do no I/O. Each `*_problem` function returns a message, or an empty string if there is no problem.
 """
 
 from __future__ import annotations
 
+from agent.decision.preconditions import CLIENT_ROUTE
 from agent.decision.view import RefusalCause, VipState
 from agent.reporting.status import GroupStatus, Role
 from agent.reporting.verdict import REMEDIES, REMEDY_COMMANDS, serving_phrase
@@ -25,8 +26,15 @@ def client_problem(group: GroupStatus, former_leader: str | None = None) -> str:
         return _strict_mode_problem(group)
     if problem := writes_problem(group) or _sync_problem(group):
         return problem
-    problem = routing_problem(group)
+    problem = routing_problem(group) or _connection_problem(group)
     return problem and f"{problem}, although {group.leader} {serving_phrase(group)}"
+
+
+def _connection_problem(group: GroupStatus) -> str:
+    if group.client_reaches_primary is not False:
+        return ""
+    sentences = (finding.sentence for finding in group.findings if finding.name == CLIENT_ROUTE)
+    return next(sentences, "the application's connection has not been tried yet")
 
 
 def needs_operator(group: GroupStatus) -> bool:

@@ -484,6 +484,19 @@ class ReasonStatus:
 
 
 @dataclass(frozen=True, slots=True)
+class ReadinessStatus:
+    """Whether the tests of a failover to `candidate` have passed. `sentence` is empty if the verdict or a finding says why not."""
+
+    is_ready: bool = False
+    candidate: str | None = None
+    tested_wall_s: float | None = None
+    """The time of the oldest of these results."""
+    includes_client: bool = False
+    """Whether the application's connection has worked on the candidate."""
+    sentence: str = ""
+
+
+@dataclass(frozen=True, slots=True)
 class GroupStatus:
     """One failover group as this node sees it."""
 
@@ -548,6 +561,10 @@ class GroupStatus:
     """Everything that is or may be wrong, the most urgent first. Advice and the reports of unreachable nodes are left out."""
     problems: tuple[str, ...] = ()
     """The lines for the critical findings that neither the verdict nor the members' rows show."""
+    client_reaches_primary: bool | None = None
+    """Whether the group's `client` has reached this primary through its route. None if that is not required."""
+    readiness: ReadinessStatus | None = None
+    """None for a Sentinel group, or if an older agent answered."""
 
     @property
     def lost_site(self) -> SiteStatus | None:

@@ -11,6 +11,7 @@ from typing import Any
 
 from agent.configuration.loader import format_problems, read_text
 from agent.configuration.parsing.document import Tree, UnreadableDocument, read_document, read_foreign_document
+from agent.configuration.references.drill_references import CLIENT_KEYS
 from agent.setup import catalogue, coordinator, defaults, detect_postgres, neighbours, sources
 from agent.setup.coordinator import CoordinatorOptions
 from agent.setup.detect_redis import RunningRedis, read_redis, running_redis
@@ -31,6 +32,14 @@ ADD_MEMBERS_HINT = "add the others with --member NAME=ADDRESS, --from or --answe
 
 
 @dataclass(frozen=True, slots=True)
+class ClientOptions:
+    """The options for the group's `client`."""
+
+    connection: str | None = None
+    password_file: Path | None = None
+
+
+@dataclass(frozen=True, slots=True)
 class InitOptions:
     """The command-line options of `quorate init`. `members` and `witnesses` are NAME=ADDRESS pairs."""
 
@@ -45,6 +54,7 @@ class InitOptions:
     coordinator: CoordinatorOptions = field(default_factory=CoordinatorOptions)
     vip: str | None = None
     replaces_sentinel: bool = False
+    client: ClientOptions = field(default_factory=ClientOptions)
 
 
 def discover(options: InitOptions) -> tuple[Draft, Server | None]:
@@ -152,6 +162,7 @@ def complete(draft: Draft, options: InitOptions, secrets_dir: Path, previous: Ma
     if options.vip is not None:
         for group in draft.groups().values():
             group["follows_leader"] = [*as_list(group, "follows_leader"), {"vip": {"address": options.vip}}]
+    _add_client(draft, options.client)
     answers = {} if options.answers is None else read_answers(options.answers)
     answered = {name for name, group in subsections(answers.copy(), "groups").items() if "durability" in group}
     coordinator.choose(draft, options.coordinator, subsections(answers.copy(), "coordination"), _section_of(previous, "coordination"))
@@ -200,6 +211,24 @@ def _choose_durability(draft: Draft, decided: Collection[str]) -> None:
         if group.get("engine") == "postgres" and name not in decided and group.get("durability") != "sync":
             group["durability"] = "sync"
             draft.remarks.append((name, Remark("durability", SYNC_EXPLANATION)))
+
+
+def _add_client(draft: Draft, options: ClientOptions) -> None:
+    if not options.connection:
+        if options.password_file is not None:
+            raise UsageError("--client-password-file requires --client")
+        return
+    if len(draft.groups()) != 1:
+        raise UsageError(f"--client requires exactly one group, but there are {len(draft.groups())}; set each `client` in --answers")
+    ((name, group),) = draft.groups().items()
+    client: dict[str, Value] = {CLIENT_KEYS[str(group["engine"])][0]: options.connection}
+    if "host" in client:
+        host, port = host_and_port(options.connection, 0, "--client")
+        client = {"host": host, "port": port} if port else {"host": host}
+    if options.password_file is not None:
+        client["password_file"] = str(options.password_file.absolute())
+    group["client"] = client
+    draft.remarks.append((name, Remark("client", "the nodes connect as the application, so every member must admit them as that")))
 
 
 def _add_nodes(draft: Draft, options: InitOptions) -> None:

@@ -37,7 +37,7 @@ async def run_query(
         Cause.SLOW_QUERY,
     )
     try:
-        rows = await run_bounded(connection, _fetch(connection, query, SERVER_SHARE * left_s), CLIENT_SHARE * left_s)
+        rows = await run_bounded(connection, fetch_read_only(connection, query, SERVER_SHARE * left_s), CLIENT_SHARE * left_s)
     except TimeoutError:
         raise too_slow.error from None
     except psycopg.Error as error:
@@ -51,7 +51,7 @@ async def run_query(
     return _evaluate(rows[0][0], thresholds)
 
 
-async def _fetch(connection: Connection, query: str, timeout_s: float) -> list[tuple[Any, ...]]:
+async def fetch_read_only(connection: Connection, query: str, timeout_s: float) -> list[tuple[Any, ...]]:
     """Return up to two rows. The cursor keeps the rest on the server, and accepts no statement but a query."""
     await connection.execute(f"BEGIN READ ONLY; {bounded_sql('', timeout_s)}".encode(), prepare=False)
     try:

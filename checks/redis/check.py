@@ -106,7 +106,7 @@ cache:
 """
 
     def __init__(self, level: Level, options: RedisOptions) -> None:
-        super().__init__(level, options, _target_of(options))
+        super().__init__(level, options, target_of(options))
 
     async def _probe_target(self, progress: Progress) -> Result:
         async with self._session(progress) as session:
@@ -199,7 +199,7 @@ cache:
             yield degraded(Cause.REPLICATION_LAG, f"{size_text(link.unapplied_bytes)} of received data is not applied yet {max_lag}")
 
 
-def _target_of(options: RedisOptions) -> Target:
+def target_of(options: RedisOptions) -> Target:
     if options.url is not None:
         return parse_url(options.url)
     return network_target(options.host or "", options.port, tls=options.tls, db=options.db)

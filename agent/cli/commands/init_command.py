@@ -23,6 +23,7 @@ from agent.toolkit.text import clean
 
 if TYPE_CHECKING:
     from agent.setup.assembly import InitOptions, Server
+    from agent.setup.compose.project import Project
     from agent.setup.detect_postgres import RunningPostgres
     from agent.setup.draft import Draft
 
@@ -49,6 +50,8 @@ NO_FAILOVER_HELP = "Return the Compose file's failover group to a single server.
 PROJECT_NAME_HELP = "The Compose project's name, as for docker compose."
 ENV_FILE_HELP = "An environment file of the Compose project, as for docker compose. Repeatable."
 APPLY_HELP = "Create the roles and pg_hba.conf entries in the local PostgreSQL, or carry out --failover or --no-failover."
+CLIENT_HELP = "The connection that applications use: a libpq connection string, a Redis HOST[:PORT], or a service's URL."
+CLIENT_PASSWORD_HELP = "File with the password for --client."  # noqa: S105 - a help text
 ANSWERS_HELP = "A partial quorate.yaml. Its values override detected values."
 
 
@@ -89,6 +92,8 @@ def init(
     etcd_config: Annotated[Path | None, typer.Option("--etcd-config", metavar="DIRECTORY", help=ETCD_CONFIG_HELP)] = None,
     etcd_policy: Annotated[Path | None, typer.Option("--etcd-policy", metavar="FILE", help=ETCD_POLICY_HELP)] = None,
     vip: Annotated[str | None, typer.Option("--vip", metavar="ADDRESS/PREFIX", help="Virtual IP address to assign to the primary.")] = None,
+    client: Annotated[str | None, typer.Option("--client", metavar="CONNECTION", help=CLIENT_HELP)] = None,
+    client_password: Annotated[Path | None, typer.Option("--client-password-file", metavar="FILE", help=CLIENT_PASSWORD_HELP)] = None,
     failover: Annotated[str | None, typer.Option("--failover", metavar="SERVICE", help=FAILOVER_HELP)] = None,
     project_name: Annotated[str | None, typer.Option("--project-name", metavar="NAME", help=PROJECT_NAME_HELP)] = None,
     env_files: Annotated[list[Path] | None, typer.Option("--env-file", metavar="FILE", help=ENV_FILE_HELP)] = None,
@@ -109,21 +114,19 @@ def init(
     """
     from agent.setup import assembly  # noqa: PLC0415 - pydantic and a client library are not needed for --help
     from agent.setup.coordinator import CoordinatorOptions  # noqa: PLC0415 - slow, and not always needed
-    from agent.setup.import_result import to_name  # noqa: PLC0415 - slow, and not always needed
 
     has_etcd_options = any((etcd, etcd_config, etcd_policy))
     kind = _selected_coordinator(context, coordinator, (consul_config, consul_policy), has_etcd_options=has_etcd_options)
-    host_options = (node, address, data_dir, port, members, witnesses, consul_config, consul_policy, vip, replace_sentinel)
+    host_options = (node, address, data_dir, port, members, witnesses, consul_config, consul_policy, vip, replace_sentinel, client)
     is_requested = any((monitor, no_failover, failover is not None, project_name, env_files))
     if _is_for_stack(sources or [], is_requested=is_requested, has_host_options=has_etcd_options or any(host_options)):
         from agent.cli.init_compose import init_stack  # noqa: PLC0415 - slow, and not always needed
-        from agent.setup.compose.project import read_project  # noqa: PLC0415 - slow, and not always needed
 
-        project = read_project(sources or [], env_files or [], project_name or "")
+        project = _read_project(sources, env_files, project_name)
         init_stack(project, output, answers, failover, no_failover=no_failover, apply=apply, coordinator=coordinator and coordinator.value)
         return 0
     options = assembly.InitOptions(
-        node=node or to_name(os.environ.get("QUORATE_NODE") or socket.gethostname().partition(".")[0]),
+        node=node or _default_node(),
         address=address,
         data_dir=data_dir,
         port=port,
@@ -133,6 +136,7 @@ def init(
         witnesses=tuple(witnesses or ()),
         coordinator=CoordinatorOptions(kind, tuple(consul or ()), tuple(etcd or ()), etcd_config is not None, etcd_policy is not None),
         vip=vip,
+        client=assembly.ClientOptions(client, client_password),
         replaces_sentinel=replace_sentinel,
     )
     paths = CoordinatorFiles(consul_config, consul_policy, etcd_config, etcd_policy)
@@ -188,6 +192,18 @@ def create(
     request = Request(target_of(to, configuration.groups[group].engine), repo, timeline, backup, is_copy)
     for line in asyncio.run(create(seen_from(configuration, name), group, name, request, echo_stderr)).splitlines():
         echo(line)
+
+
+def _default_node() -> str:
+    from agent.setup.import_result import to_name  # noqa: PLC0415 - slow, and not always needed
+
+    return to_name(os.environ.get("QUORATE_NODE") or socket.gethostname().partition(".")[0])
+
+
+def _read_project(sources: list[Path] | None, env_files: list[Path] | None, project_name: str | None) -> Project:
+    from agent.setup.compose.project import read_project  # noqa: PLC0415 - slow, and not always needed
+
+    return read_project(sources or [], env_files or [], project_name or "")
 
 
 def _selected_coordinator(
@@ -246,7 +262,7 @@ def _print_remarks(draft: Draft) -> None:
 
 
 def _prompt_for_options(draft: Draft, options: InitOptions) -> InitOptions:
-    """Prompt for what cannot be detected: further members, witnesses and the VIP. An empty answer ends each list."""
+    """Prompt for what cannot be detected: further members, witnesses, the VIP and the client. An empty answer ends each list."""
     echo(f"Detected group {', '.join(draft.groups())} with the nodes {', '.join(draft.nodes())}.")
     members = list(options.members)
     witnesses = list(options.witnesses)
@@ -259,7 +275,20 @@ def _prompt_for_options(draft: Draft, options: InitOptions) -> InitOptions:
     vip = options.vip or typer.prompt(
         "Virtual IP address for the primary (e.g. 192.0.2.100/24; empty for none)", default="", show_default=False
     )
-    return replace(options, members=tuple(members), witnesses=tuple(witnesses), vip=vip or None)
+    options = replace(options, members=tuple(members), witnesses=tuple(witnesses), vip=vip or None)
+    return options if options.client.connection or len(draft.groups()) != 1 else _prompt_for_client(draft, options)
+
+
+def _prompt_for_client(draft: Draft, options: InitOptions) -> InitOptions:
+    (engine,) = (str(group["engine"]) for group in draft.groups().values())
+    host = (options.vip or "192.0.2.100").partition("/")[0]
+    example = {"postgres": f"host={host} dbname=app user=app", "service": f"http://{host}/"}.get(engine, host)
+    client = typer.prompt(f"The application's connection, to be tested (e.g. {example}; empty for none)", default="", show_default=False)
+    has_login = client and engine != "service"
+    file = has_login and (
+        options.client.password_file or typer.prompt("Its password file (empty for none)", default="", show_default=False)
+    )
+    return replace(options, client=replace(options.client, connection=client or None, password_file=Path(file) if file else None))
 
 
 def _coordinator_files(draft: Draft, paths: CoordinatorFiles) -> dict[Path, str]:

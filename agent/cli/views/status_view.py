@@ -153,6 +153,7 @@ def _group(group: GroupStatus, columns: int, pause: str, *, details: bool) -> It
         yield Text("  " + ", ".join(_detail_items(group)))
     yield _members(group, columns)
     yield from _sites(group.sites)
+    yield from _readiness(group)
     for member in group.members:
         if member.last_error and (line := error_line(member.name, member.last_error)) not in verdict_text:
             yield Text(f"  {line}", "red")
@@ -175,6 +176,11 @@ def _group(group: GroupStatus, columns: int, pause: str, *, details: bool) -> It
         yield Text(
             f"  pending {intent.kind}{target}, requested by {intent.who} {intent.age_s:.0f} s ago: {intent.why or 'no reason given'}"
         )
+
+
+def _readiness(group: GroupStatus) -> Iterator[Text]:
+    if group.readiness is not None and group.readiness.sentence:
+        yield Text(f"  {group.readiness.sentence}", "green" if group.readiness.is_ready else "")
 
 
 def _verdict(group: GroupStatus, pause: str) -> Iterator[RenderableType]:

@@ -1,4 +1,4 @@
-"""Cross-validation of a group's `drills` section. Pure."""
+"""Cross-validation of a group's `client` and `drills` sections. Pure."""
 
 from __future__ import annotations
 
@@ -7,25 +7,28 @@ from collections.abc import Iterator, Mapping
 from agent.configuration.model import Configuration, Group
 from agent.configuration.parsing.document import Document, Path, Problem
 from agent.configuration.parsing.error_messages import did_you_mean
-from agent.configuration.sections.drills import DrillClient, Drills
+from agent.configuration.sections.client import Client
+from agent.configuration.sections.drills import Drills
 from agent.decision.group import Durability
 
 _REDIS_KEYS = ("host", "port", "user", "password_file", "tls")
 CLIENT_KEYS: Mapping[str, tuple[str, ...]] = {
-    "postgres": ("dsn", "password_file"),
+    "postgres": ("dsn", "password_file", "query"),
     "redis": _REDIS_KEYS,
     "sentinel": _REDIS_KEYS,
     "service": ("url", "tls"),
 }
-"""The keys of `drills.client` for each engine. The first is required."""
+"""The keys of a client for each engine. The first is required."""
 
 
 def validate_drills(configuration: Configuration, document: Document) -> Iterator[Problem]:
-    """Yield an error for each drill that could never run as configured."""
+    """Yield an error for each client or drill that could never work as configured."""
     gates = document.names("gates")
     for name, group in configuration.groups.items():
         drills = group.drills
         base = ("groups", name, "drills")
+        if group.client is not None:
+            yield from _client_problems(("groups", name, "client"), group.client, group.engine)
         if drills is None:
             continue
         if drills.only_while is not None and drills.only_while not in gates:
@@ -45,9 +48,9 @@ def validate_drills(configuration: Configuration, document: Document) -> Iterato
             yield Problem((*base, "switchover", "schedule"), sentence)
 
 
-def _client_problems(base: Path, client: DrillClient, engine: str) -> Iterator[Problem]:
+def _client_problems(base: Path, client: Client, engine: str) -> Iterator[Problem]:
     keys = CLIENT_KEYS[engine]
-    unsupported_keys = [key for key in DrillClient.model_fields if getattr(client, key) is not None and key not in keys]
+    unsupported_keys = [key for key in Client.model_fields if getattr(client, key) is not None and key not in keys]
     for key in unsupported_keys:
         yield Problem((*base, key), f"this key does not apply to engine {engine}, whose client has the keys {', '.join(keys)}")
     if getattr(client, keys[0]) is None and not unsupported_keys:
@@ -60,8 +63,8 @@ def _failover_drill_problems(base: Path, drills: Drills, group: Group) -> Iterat
     elif drills.kill.schedule and group.engine != "service" and group.durability is Durability.ASYNC and not drills.kill.allow_data_loss:
         sentence = "replication is asynchronous, so this drill can lose real writes; set allow_data_loss: true, or remove the schedule"
         yield Problem((*base, "kill", "schedule"), sentence, ((*base[:2], "durability"), (*base, "kill", "allow_data_loss")))
-    if (drills.switchover.schedule or drills.kill.schedule) and drills.client is None and group.engine not in ("postgres", "redis"):
+    if (drills.switchover.schedule or drills.kill.schedule) and group.drill_client is None and group.engine not in ("postgres", "redis"):
         sentence = (
             f"a scheduled drill of engine {group.engine} requires client.{CLIENT_KEYS[group.engine][0]}, the address that clients use"
         )
-        yield Problem(base, sentence, ((*base, "client"),))
+        yield Problem(base, sentence, ((*base, "client"), (*base[:2], "client")))

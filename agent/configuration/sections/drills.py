@@ -3,41 +3,17 @@
 from __future__ import annotations
 
 from typing import Annotated
-from urllib.parse import urlsplit
 
-from pydantic import AfterValidator, Field
+from pydantic import Field
 
 from agent.configuration.section import Name, Section
+from agent.configuration.sections.client import Client
 from agent.configuration.sections.objective import Percentage
 from agent.configuration.sections.schedules import Scheduled
 from agent.decision.group import Durability
-from agent.toolkit.hosts import is_host
 from agent.toolkit.option_types import AbsolutePath, Duration, DurationOrZero
-from agent.toolkit.security.tls_options import TlsOptions
-from checks.network import parse_host
 
 ASYNC_RPO_S = 5.0
-
-
-def _validate_dsn(dsn: str) -> str:
-    from actions.workload.postgres import servers_of  # noqa: PLC0415 - import psycopg only if the file has this key
-
-    servers_of(dsn)
-    return dsn
-
-
-def _validate_url(url: str) -> str:
-    try:
-        parts = urlsplit(url)
-        is_valid = url.startswith(("http://", "https://")) and is_host(parts.hostname or "") and parts.port != 0 and url.isprintable()
-    except ValueError:
-        is_valid = False
-    if not is_valid or "@" in parts.netloc:
-        raise ValueError("expected a URL without credentials, such as http://app.example.test/health")
-    return url
-
-
-Url = Annotated[str, Field(max_length=2048), AfterValidator(_validate_url)]
 
 
 class FailoverObjectives(Section):
@@ -74,25 +50,6 @@ class Objectives(Section):
     """Objectives for a restore from a backup."""
 
 
-class DrillClient(Section):
-    """The address that applications use (a VIP, a DNS name or a proxy). The switchover and kill drills measure through it."""
-
-    dsn: Annotated[str, Field(max_length=4096), AfterValidator(_validate_dsn)] | None = Field(default=None, repr=False)
-    """Postgres: libpq connection string. The role must be able to create the table quorate_drill, or to use an existing one."""
-    host: Annotated[str, Field(max_length=253), AfterValidator(parse_host)] | None = None
-    """Redis: host name or IP address."""
-    port: Annotated[int, Field(ge=1, le=65535)] | None = None
-    """Redis: TCP port. Default: 6379."""
-    user: Annotated[str, Field(min_length=1, max_length=256)] | None = None
-    """Redis: ACL user. Needs +sadd +srem +sscan +del and the key quorate:drill. Default: the default user."""
-    password_file: AbsolutePath | None = None
-    """Postgres and Redis: file that contains only the password."""
-    url: Url | None = None
-    """Service: URL for GET requests. A status below 400 counts as a success."""
-    tls: TlsOptions | None = None
-    """Redis and service: TLS settings. For Redis, this key enables TLS."""
-
-
 class SwitchoverDrill(Scheduled):
     """Switch over to another member, and measure the outage as a client."""
 
@@ -118,8 +75,8 @@ class RestoreDrill(Scheduled):
 class Drills(Section):
     """Drills, which run by command or on a schedule."""
 
-    client: DrillClient | None = None
-    """The address that applications use. Default for Postgres and Redis: the members, so that client routing is not tested."""
+    client: Client | None = None
+    """The connection through which drills write. Default: the group's `client`, or else, for Postgres and Redis, the members."""
     only_while: Name | None = None
     """A gate that must be open for a drill to start."""
     switchover: SwitchoverDrill = SwitchoverDrill()

@@ -11,7 +11,7 @@ from pydantic import AfterValidator, BeforeValidator, Field, PlainSerializer, Wi
 from actions.loading import Package, known_kinds
 from agent.configuration.routing_kinds import with_kinds
 from agent.configuration.section import Name, Section
-from agent.configuration.sections.drills import Url
+from agent.configuration.sections.client import Url
 from agent.configuration.sections.gates import Condition
 from agent.toolkit.option_types import AbsolutePath, Duration, DurationOrZero
 from agent.toolkit.security.tls_options import TlsOptions

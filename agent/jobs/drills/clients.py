@@ -10,24 +10,24 @@ from agent.configuration.engine_section import postgres_of, redis_of
 from agent.configuration.model import Configuration
 from agent.configuration.redis_tls import redis_context
 from agent.configuration.secrets import read_login
-from agent.configuration.sections.drills import DrillClient
+from agent.configuration.sections.client import Client
 from agent.toolkit.security.secrets import current_secret
 from agent.toolkit.security.tls_options import TlsOptions
 
 
 def servers_for(configuration: Configuration, group: str) -> tuple[Server, ...]:
-    """Return the servers for the drill's client: `drills.client`, or else the members.
+    """Return the servers for the drill's client: `drills.client`, the group's `client`, or else the members.
 
     It reads files, so call it in a thread. May raise ConfigurationError.
     """
     section = configuration.groups[group]
-    if section.drills is not None and section.drills.client is not None:
-        return _configured_servers(section.drills.client)
+    if section.drill_client is not None:
+        return _configured_servers(section.drill_client)
     server_for_member = _postgres_member if section.engine == "postgres" else _redis_member
     return tuple(server_for_member(configuration, group, name) for name in sorted(section.members))
 
 
-def _configured_servers(client: DrillClient) -> tuple[Server, ...]:
+def _configured_servers(client: Client) -> tuple[Server, ...]:
     password = None if client.password_file is None else current_secret(client.password_file)
     if client.dsn is not None:
         from actions.workload.postgres import servers_of  # noqa: PLC0415 - only for this engine

@@ -114,15 +114,15 @@ class FailoverDrill(JobKind[Parameters, Results]):
         return Plan(steps, results, lines=lines, turn="failover-drill", is_disruptive=True)
 
     def _refuse_unsupported(self) -> None:
-        if self._settings.client is None and self._section.engine not in ("postgres", "redis"):
+        if self._section.drill_client is None and self._section.engine not in ("postgres", "redis"):
             key = "url" if self._section.engine == "service" else "host"
-            raise JobRefused(f"the drill needs the address that clients use. Set groups.{self.subject}.drills.client.{key}")
+            raise JobRefused(f"the drill needs the address that clients use. Set groups.{self.subject}.client.{key}")
 
     def _untested_notes(self) -> tuple[str, ...]:
         section = self._section
         host = f"the loss of a whole host, which also waits for the lease to expire (ttl {section.lease.ttl:g} s)"
-        routing = "client routing, because drills.client is not set and the client connected to the members directly"
-        return (*([host] if self.is_kill else []), *([routing] if self._settings.client is None else []))
+        routing = "client routing, because the group has no `client` and the drill connected to the members directly"
+        return (*([host] if self.is_kill else []), *([routing] if self._section.drill_client is None else []))
 
     def _steps(self, group: GroupStatus, leader: str) -> tuple[Step, ...]:
         node = self._client_node(group)
@@ -133,7 +133,7 @@ class FailoverDrill(JobKind[Parameters, Results]):
             step("act", self._action_title(leader), actor, limit_s=90.0, once=True, wait_s=INTERRUPT_TIMEOUT_S),
             Step("watch", "measure until the group has recovered", node, verdict.MAX_WATCH_S + 180, if_unclaimed=JobOutcome.UNDECIDED),
         )
-        if self._section.engine == "postgres" and self._settings.client is None:
+        if self._section.engine == "postgres" and self._section.drill_client is None:
             return (step("create_table", "create the table quorate_drill if it is missing", leader), *steps)
         return steps
 
@@ -145,7 +145,7 @@ class FailoverDrill(JobKind[Parameters, Results]):
         """
         if self._section.has_external_failover and (self.host.node != group.leader or self.host.configuration.coordination.local):
             return self.host.node
-        prefers_witness = self._section.engine == "postgres" or self._settings.client is not None
+        prefers_witness = self._section.engine == "postgres" or self._section.drill_client is not None
         others = [member for member in group.members if member.name != group.leader]
         others.sort(key=lambda member: ((member.role is Role.WITNESS) != prefers_witness, member.name in group.heirs[:1]))
         return others[0].name if others else self.host.node
@@ -179,7 +179,7 @@ class FailoverDrill(JobKind[Parameters, Results]):
     # ------------------------------------------------------------------ steps
 
     async def create_table(self, context: Context) -> None:
-        """Create the client's table. Without `drills.client`, the client logs in as the monitoring role, which may not create tables."""
+        """Create the client's table. Without a `client`, the drill logs in as the monitoring role, which may not create tables."""
         await import_in_thread("actions.workload.postgres")
         from actions.postgres.session import PostgresSession  # noqa: PLC0415 - only for this engine
         from actions.workload.postgres import create_table_for  # noqa: PLC0415 - only for this engine

@@ -85,6 +85,17 @@ def backups_configured(context: Context) -> Iterator[Observation]:
 
 
 @_in_file(
+    consequence="nothing tests that applications could connect after a failover",
+    remedy="Set `client` to the connection that they use (docs/applications.md)",
+)
+def client_configured(context: Context) -> Iterator[Observation]:
+    """A group with data has a [`client`](applications.md#test-the-connection)."""
+    for name, group in context.configuration.groups.items():
+        if group.engine in _ENGINES_WITH_DATA and group.application_client is None:
+            yield failed(name, "it has no `client`", group=name)
+
+
+@_in_file(
     consequence="an outage sends no notification",
     remedy="Add a channel under `notifications` (docs/notifications.md). Ignore this if Prometheus alerts with quorate's rules",
     topic="no_notification",

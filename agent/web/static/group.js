@@ -68,6 +68,7 @@ export function showGroup(group, changes, status, isInBanner) {
 
 function candidateText(group) {
   const [first, ...rest] = group.heirs;
+  if (group.readiness?.sentence) return `${group.readiness.sentence}.${rest.length ? ` Next in line: ${rest.join(", ")}.` : ""}`;
   const others = rest.length ? ` (then ${rest.join(", ")})` : "";
   return `Failover candidate: ${first}${others}`;
 }

@@ -20,7 +20,7 @@ from agent.monitoring.catalogue import catalogue_of
 from agent.monitoring.scheduler import Scheduler
 from agent.preconditions import testing
 from agent.preconditions.definition import Context
-from agent.preconditions.definitions.service_health import health_checks
+from agent.preconditions.definitions.client import client_connection
 from agent.toolkit.clock import SystemClock
 from checks.base import Status
 from tests.polling import eventually_async
@@ -50,7 +50,7 @@ async def test_alert_only_failure_rules_out_a_standby_until_it_is_repaired(tmp_p
     scheduler = Scheduler(SystemClock())
     view = SimpleNamespace(service=ServiceView(ServiceState.STANDBY))
     agent: Any = SimpleNamespace(scheduler=scheduler, parts=SimpleNamespace(groups={"edge": SimpleNamespace(view=view)}))
-    tester = testing.Tester(health_checks, Context(configuration, "h2", SystemClock(), "edge", agent))
+    tester = testing.Tester(client_connection, Context(configuration, "h2", SystemClock(), "edge", agent))
 
     async def unfit_members() -> list[str]:
         await tester.run(counts_at_once=True)
@@ -80,4 +80,4 @@ async def test_alert_only_failure_rules_out_a_standby_until_it_is_repaired(tmp_p
 
 def test_checks_of_a_service_that_runs_only_on_the_leader_do_not_apply() -> None:
     configuration = configuration_of({"type": "tcp", "address": "127.0.0.1:1"}, "leader")
-    assert not health_checks.applies(Context(configuration, "h2", SystemClock(), "edge"))
+    assert not client_connection.applies(Context(configuration, "h2", SystemClock(), "edge"))

@@ -52,7 +52,7 @@ def test_a_monitored_host_becomes_a_group_that_keeps_its_rows_and_its_channel(pa
         for heading in ("Monitor one host", "Get paged", "See a failure"):
             follow(hosts, heading)
         eventually(lambda: ("check.changed", "db") in notified(), 60, "the failure has paged")
-        for heading in ("Prepare the hosts", "Create the group", "Fail over"):
+        for heading in ("Prepare the hosts", "Admit the application", "Create the group", "Fail over"):
             follow(hosts, heading)
         eventually(lambda: ("leader.changed", "pg-main") in notified(), 120, "the failover is notified")
         assert [hosts.sql(name, "SELECT *, pg_is_in_recovery() FROM orders") for name in ("pg1", "pg2")] == ["42|f", "42|t"]

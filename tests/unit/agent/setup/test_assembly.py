@@ -42,6 +42,20 @@ def test_init_options_add_members_witnesses_consul_and_a_vip_to_the_imported_fil
     assert draft.groups()["shop"]["follows_leader"] == [{"vip": {"address": "192.0.2.100/24"}}]
 
 
+@pytest.mark.parametrize(
+    ("name", "text", "connection", "expected"),
+    [
+        ("patroni.yml", PATRONI, "host=db user=app", {"dsn": "host=db user=app"}),
+        ("sentinel.conf", "sentinel monitor shop 192.0.2.11 6379 2\n", "cache:6380", {"host": "cache", "port": 6380}),
+        ("sentinel.conf", "sentinel monitor shop 192.0.2.11 6379 2\n", "cache", {"host": "cache"}),
+    ],
+)
+def test_client_gets_the_keys_of_the_engine(name: str, text: str, connection: str, expected: dict[str, object], tmp_path: Path) -> None:
+    (tmp_path / name).write_text(text)
+    init_options = InitOptions("pg1", sources=(tmp_path / name,), client=assembly.ClientOptions(connection, Path("/etc/app.password")))
+    assert complete_draft(init_options, tmp_path).groups()["shop"]["client"] == {**expected, "password_file": "/etc/app.password"}
+
+
 def test_single_member_group_gets_a_remark_to_add_members(patroni: Path, tmp_path: Path) -> None:
     """A patroni.yml names only its own host, and the resulting file is valid, so only this remark points out the problem."""
     _, (group, remark) = complete_draft(InitOptions("pg1", sources=(patroni,)), tmp_path).remarks

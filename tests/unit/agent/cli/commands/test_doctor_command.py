@@ -36,6 +36,7 @@ groups:
     members: {pg1: {}, pg2: {}}
     witnesses: [edge]
     durability: sync
+    client: {dsn: host=192.0.2.100}
     backups: {pgbackrest: {stanza: main}}
     postgres: {data_dir: /var/lib/postgresql/main, socket_dir: /run/postgresql}
 """
@@ -63,6 +64,7 @@ def topics(quorate: Run, file: Path, *options: str) -> tuple[int, list[str]]:
         ("peer_key_file: /etc/quorate/peer.key, ", "", (1, ["no_peer_key"])),
         ("witnesses: [edge]", "fence: [seal]", (2, ["missing_fence", "too_few_voters"])),
         ("    backups: {pgbackrest: {stanza: main}}\n", "", (2, ["no_backup"])),
+        ("    client: {dsn: host=192.0.2.100}\n", "", (1, ["client_configured"])),
         ("{team: {webhook", "{team: {every: 1m, webhook", (1, ["no_notification"])),
         (", tokens_file: /etc/quorate/tokens.yaml", "", (1, ["configuration"])),
     ],
@@ -121,7 +123,7 @@ def test_the_agents_results_are_listed_once_and_only_failures_count(quorate: Run
         check_verdicts=(),
         preconditions=(slot, unknown, accepted, replace(login, node="pg1", state="passed")),
     )
-    others = [f"--ignore={topic}" for topic in RELEASED_TOPICS if topic != "status_warning"]
+    others = [f"--ignore={topic}" for topic in (*RELEASED_TOPICS, "client_configured") if topic != "status_warning"]
     assert topics(quorate, config, *others) == (2, ["postgres_logins", "status_warning"])
     assert topics(quorate, config, *others, "--ignore=postgres_logins") == (1, ["status_warning"])
     for ignored in ("status_warning", "physical_slots"):

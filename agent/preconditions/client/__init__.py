@@ -1,0 +1,1 @@
+"""Tries the application's connection through its route, and against each candidate."""

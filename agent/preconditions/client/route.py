@@ -1,0 +1,100 @@
+"""Tests that the application's connection reaches the primary through its route."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from agent.decision.preconditions import ClientReport
+from agent.decision.routing.client_route import client_reports, is_route_confirmed
+from agent.decision.severity import Severity
+from agent.decision.view import View, VipState
+from agent.preconditions.client.connection import Connection
+from agent.preconditions.client.pace import Pace
+from agent.preconditions.definition import Context, Observation, failed, passed, unknown, untestable
+from agent.preconditions.reachability import is_in_maintenance
+from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.text import clean
+from checks.network import Failure, Reason
+
+MAX_CACHE_WAIT_S = 300.0
+
+
+class RouteTest:
+    """One node's attempts. Its failure counts only while the other nodes do not confirm the route either."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self.pace = Pace()
+        self.report = ClientReport()
+        self.is_pooled = False
+        self._identity: tuple[int, str] | None = None
+        """An epoch, and the identity of its primary."""
+        self._epoch_seen_at: Instant | None = None
+        """Set until the route has worked in this epoch, because a DNS cache may still have the former leader."""
+
+    async def observe(self, connection: Connection, view: View, leader: str | None) -> Observation:
+        clock = self._context.clock
+        record = view.lease.record
+        reports = client_reports(view, clock.now())
+        if self._context.group.client is not None and None not in reports.values():
+            self.report = replace(self.report, is_required=True)
+        if leader is None or record is None or any(vip.state is not VipState.PRESENT for vip in view.members[leader].vips):
+            self.pace = Pace()
+            self.report = ClientReport(is_required=self.report.is_required)
+            return unknown("route", "the application's connection is not tried until there is a primary that has its addresses")
+        failing = {name for name, report in reports.items() if name != view.node and report is not None and report.problem}
+        circumstances = connection, record.epoch, failing, [endpoint.here for endpoint in view.members[leader].endpoints]
+        if record.epoch != self.report.epoch:
+            self.pace = Pace()
+            self._epoch_seen_at = clock.now()
+        if self.pace.is_due(circumstances, clock.now()):
+            failure = await self._failure(connection, leader, record.epoch)
+            self.pace.note_attempt(circumstances, clock.now())
+            problem = "" if failure is None else clean(failure.sentence)
+            is_broken = failure is not None and failure.is_conclusive and failure.reason is not Reason.FAILED
+            self.report = replace(self.report, epoch=record.epoch, problem=problem, is_route_broken=is_broken)
+        observation = self._judge(self._context.view or view, leader)
+        is_urgent = self.report.is_route_broken or (self.report.is_required and bool(self.report.problem))
+        self.pace.note_result(is_failing=is_urgent and observation.is_testable)
+        return observation
+
+    async def _failure(self, connection: Connection, leader: str, epoch: int) -> Failure | None:
+        answer = await connection.through_route(leader)
+        if isinstance(answer, Failure):
+            return answer
+        self.is_pooled = answer.is_pooled
+        if answer.is_standby:
+            return Failure(Reason.READ_ONLY, "a standby answers")
+        if not answer.identity or self._identity == (epoch, answer.identity):
+            return None
+        primary = await connection.identify(leader)
+        if isinstance(primary, Failure):
+            return Failure(Reason.LOCAL, f"it is unknown which server answers, because {primary.sentence}")
+        self._identity = epoch, primary.identity
+        return None if primary.identity == answer.identity else Failure(Reason.UNREACHABLE, "another server answers")
+
+    def _judge(self, view: View, leader: str) -> Observation:
+        context = self._context
+        now = context.clock.now()
+        reports = {**client_reports(view, now), view.node: self.report}
+        is_confirmed = is_route_confirmed(view, reports)
+        if is_confirmed:
+            self.report = replace(self.report, is_required=True)
+        if not self.report.problem:
+            self._epoch_seen_at = None
+            return passed("route")
+        sentence = self.report.sentence(context.node, leader)
+        if is_confirmed:
+            return untestable("route", f"{sentence}, but it does from another node")
+        ttl_s = max((getattr(entry.dns, "ttl", 0) for entry in context.group.follows_leader), default=0)
+        may_be_cached = self._epoch_seen_at is not None and observer_elapsed_s(self._epoch_seen_at, now) < min(ttl_s, MAX_CACHE_WAIT_S)
+        if may_be_cached or (self.report.is_route_broken and is_in_maintenance(view)):
+            return unknown("route", sentence)
+        return failed(
+            "route",
+            sentence,
+            member="",
+            severity=None if self.report.is_required else Severity.WARNING,
+            consequence="applications may be unable to use the group",
+            remedy="Repair the route or the login, or correct `client` (docs/applications.md)",
+        )

@@ -30,7 +30,7 @@ COMPARED = (
 TIMEOUT_S = 5.0
 MAX_USERS = 100
 MAX_PASSWORDS = 4
-DATA_FORMATS = {"redis": {(5, 0): 9, (7, 0): 10, (7, 2): 11, (7, 4): 12}, "valkey": {(7, 2): 11, (9, 0): 80}}
+DATA_FORMATS = {"redis": {(5, 0): 9, (7, 0): 10, (7, 2): 11, (7, 4): 12, (8, 6): 13, (8, 8): 14}, "valkey": {(7, 2): 11, (9, 0): 80}}
 """The first release that writes each version of the RDB format."""
 IGNORED_RULES = frozenset({"sanitize-payload", "skip-sanitize-payload", "resetchannels", "alldbs"})
 """Whether Redis lists these depends on its version, and on how the user was created."""

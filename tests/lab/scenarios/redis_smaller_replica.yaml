@@ -5,7 +5,7 @@ engine: redis
 start: {leader: h1}
 webhook: true
 settings: {maxmemory: 16mb, maxmemory-policy: allkeys-lru}
-group: {members: {h1: {priority: 80}, h2: {priority: 100}, h3: {priority: 90}}}
+group: {members: {h1: {priority: 110}, h2: {priority: 100}, h3: {priority: 90}}}
 workload: {every: 200ms, through: leader}
 steps:
   - {at: 1s, fault: config_change, host: [h1, h2, h3], set: {notifications.pager.after: 1s}}

@@ -49,7 +49,9 @@ def of_client(context: Context, client: Client) -> Connection:
 def of_check(context: Context, options: CheckOptions | None) -> Connection | None:
     if not isinstance(options, PostgresOptions) or options.role == "standby":
         return None
-    return _Postgres(context, options.model_copy(update={"dsn": postgres.parse_target(options.dsn).conninfo}))
+    target = postgres.parse_target(options.dsn)
+    dsn = make_conninfo(target.conninfo, hostaddr="", port=target.port)  # the check connects to `host`
+    return _Postgres(context, options.model_copy(update={"dsn": dsn}))
 
 
 class _Postgres(Connection):

@@ -179,6 +179,10 @@ async def test_query_is_read_only_and_counts_only_where_a_promotion_would_not_he
     lsn = primary.psql("SELECT pg_current_wal_flush_lsn()")
     eventually(lambda: standby.psql(f"SELECT pg_last_wal_replay_lsn() >= '{lsn}'") == "t")
     assert await witness.results() == UNFIT
+    dsn = "host=192.0.2.100 dbname=postgres user=app"
+    checks = {"vip": {"type": "postgres", "dsn": dsn, "password": "app-secret", "query": "SELECT length(words())"}}
+    checking = Witness("postgres", (primary.port, standby.port), checks, follows_leader=[{"vip": {"address": "192.0.2.100/24"}}])
+    assert await checking.results() == {"vip/pg2": "unfit"}
     (standby.data_dir / "words").touch()
     assert await witness.results() == WORKS
 

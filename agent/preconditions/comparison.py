@@ -113,7 +113,8 @@ class Comparison:
         return any((entry.name, entry.subject) in unresolved for name, other in others for entry in self._differences(name, other, own))
 
     def _differences(self, leader: str, primary: Inventory, own: Inventory) -> list[Difference]:
-        context, view = self._context, self._view
+        context = self._context
+        view = self._view
         sections = [member.extra_values for name, member in context.group.members.items() if name in (leader, view.node)]
         parameters = (section.get("parameters") for section in sections)
         configured = (node.address for node in context.configuration.nodes.values())

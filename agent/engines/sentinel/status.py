@@ -96,7 +96,8 @@ def writes_of(snapshot: SentinelSnapshot, now: Instant) -> WriteObservation:
     master = next((member for member in _member_statuses(snapshot) if member.role is Role.LEADER), None)
     if master is None or master.state is ServiceState.UNKNOWN:
         return WriteObservation(None, now, snapshot.verdict.sentence, accepts_writes=None)
-    if master.state is ServiceState.PRIMARY:
+    # A Sentinel that has just switched to a new master reports it as disconnected for a moment.
+    if any(not instance.is_down for _, instance in _master_reports(snapshot)):
         return WriteObservation(master.name, now, accepts_writes=True)
     return WriteObservation(master.name, now, master.problem, _stopped_at(snapshot), accepts_writes=False)
 
@@ -110,14 +111,19 @@ def service_of(snapshot: SentinelSnapshot, writes: WriteObservation, previous: W
     return through_vips(writes, snapshot.vips, snapshot.endpoints, previous) if writes.node == snapshot.node else writes
 
 
-def _stopped_at(snapshot: SentinelSnapshot) -> Instant | None:
-    """Estimate when the master stopped, between its last reply and the next ping. Sentinel reports it as down much later."""
-    times = (
-        view.queried_at.after(min(0.0, PING_INTERVAL_S / 2 - instance.last_reply_s))
+def _master_reports(snapshot: SentinelSnapshot) -> list[tuple[Instant, RedisView]]:
+    """Return how each responding Sentinel sees the master, and when it was asked."""
+    return [
+        (view.queried_at, instance)
         for view in snapshot.views
         for instance in view.instances
         if not view.problem and snapshot.members.get(instance.address) == snapshot.verdict.leader
-    )
+    ]
+
+
+def _stopped_at(snapshot: SentinelSnapshot) -> Instant | None:
+    """Estimate when the master stopped, between its last reply and the next ping. Sentinel reports it as down much later."""
+    times = (at.after(min(0.0, PING_INTERVAL_S / 2 - instance.last_reply_s)) for at, instance in _master_reports(snapshot))
     return max(times, key=lambda at: at.boot_ns, default=None)
 
 

@@ -116,3 +116,9 @@ def test_downtime_lasts_from_the_last_reply_until_sentinel_names_the_new_master(
     assert (observation.accepts_writes, observation.stopped_at) == (False, NOW.after(-30))
     after = make_snapshot(replace(failing_over, master="b:1"))
     assert service_of(after, writes_of(after, NOW), None).accepts_writes, "Sentinel only reconfigures the replicas now"
+
+
+def test_master_that_only_one_sentinel_cannot_reach_accepts_writes() -> None:
+    disconnected = replace(VIEW, name="s2:1", queried_at=NOW.after(0.1), instances=(replace(INSTANCES[0], is_down=True), INSTANCES[1]))
+    assert writes_of(make_snapshot(VIEW, disconnected), NOW).accepts_writes is True
+    assert writes_of(make_snapshot(disconnected), NOW).accepts_writes is False

@@ -11,17 +11,18 @@ import pytest
 from agent.configuration.loader import parse
 from agent.preconditions import testing
 from agent.preconditions.definition import Context
-from agent.preconditions.definitions.postgres_promotion import data_directory_mode, rewind_privileges
+from agent.preconditions.definitions.postgres_promotion import data_directory_permissions, rewind_privileges
 from agent.preconditions.definitions.promotion import data_disk, remote_fence
 from agent.preconditions.definitions.redis_promotion import redis_commands
 from agent.toolkit.clock import SystemClock
 from tests.plugins.left_out import left_out, require_part
+from tests.servers.postgres import PostgresFailed
 from tests.servers.redis import RedisServer
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 
-def make_test(precondition, engine, section, **group):
+def make_test(precondition, engine, section, name=None, **group):
     """Return a function that tests the precondition on node a, and returns each subject's state."""
     nodes = {name: {"address": address, "api": f"{address}:8480"} for name, address in {"a": "192.0.2.1", "b": "192.0.2.2"}.items()}
     groups = {"main": {"engine": engine, "members": ["a", "b"], engine: section, **group}}
@@ -30,7 +31,7 @@ def make_test(precondition, engine, section, **group):
 
     async def run():
         await tester.run(counts_at_once=True)
-        return {result.subject: result.state for result in tester.results}
+        return {result.subject: result.state for result in tester.results if name in (None, result.name)}
 
     return run
 
@@ -76,11 +77,23 @@ def postgres_section(server, **keys):
 
 
 async def test_a_mode_with_which_postgres_would_not_start_is_named(postgres, tmp_path) -> None:
-    run = make_test(data_directory_mode, "postgres", postgres_section(postgres))
+    run = make_test(data_directory_permissions, "postgres", postgres_section(postgres), "data_directory_mode")
     for mode, state in ((0o2770, "failed"), (0o704, "failed"), (0o2750, "passed"), (0o700, "passed")):
         postgres.data_dir.chmod(mode)
         assert await run() == {"": state}
-    assert await make_test(data_directory_mode, "postgres", postgres_section(postgres, data_dir=tmp_path))() == {}
+    assert await make_test(data_directory_permissions, "postgres", postgres_section(postgres, data_dir=tmp_path))() == {}
+
+
+async def test_a_file_that_fails_a_base_backup_is_named(postgres, make_postgres) -> None:
+    run = make_test(data_directory_permissions, "postgres", postgres_section(postgres), "readable_data_files")
+    (postgres.data_dir / "conf.d").mkdir(0o755)
+    copy = postgres.data_dir / "conf.d" / "old.bak"
+    copy.touch(0o600 if os.geteuid() == 0 else 0)
+    assert await run() == {"": "failed"}
+    with pytest.raises(PostgresFailed, match=r"old\.bak"):
+        make_postgres().base_backup_from(postgres)
+    copy.chmod(0o644)
+    assert await run() == {"": "passed"}
 
 
 async def test_a_revoked_privilege_of_the_rewind_role_is_named(postgres) -> None:

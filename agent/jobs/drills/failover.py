@@ -280,6 +280,8 @@ class FailoverDrill(JobKind[Parameters, Results]):
             raise JobFailed("; ".join(failures))
         if not self.is_kill and results.visit is None and results.new_leader == results.old_leader:
             raise JobFailed(f"no other member took over, and {results.old_leader} is the leader again")
+        if not self.is_kill and not self._section.has_external_failover and (results.lost or results.lost_bytes):
+            raise JobFailed(f"the switchover ended as a failover, and writes were lost. See: quorate history {self.subject}")
         if read_back_error:
             raise JobUndecided(read_back_error)
 

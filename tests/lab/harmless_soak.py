@@ -11,6 +11,8 @@ from tests.lab.scenario import Scenario, parse
 
 ROUND_S = 30
 MAX_STALL_S = 3.0
+VIP = "192.0.2.100"
+CLIENT = {"dsn": f"host={VIP} user=plain dbname=postgres", "query": "SELECT 1"}
 HOSTS = ("leader", "leader", "h2", "h3", "all")
 RECORD_PRIMARY = 'sql "SELECT pg_postmaster_start_time()" > $LAB/started; quorate backup setup main'
 CHECK_PRIMARY = 'prints "$(< $LAB/started)" sql "SELECT pg_postmaster_start_time()"; prints 1 status epoch; no_precondition_has_failed'
@@ -73,7 +75,7 @@ def generate(duration_s: float, seed: int) -> Scenario:
         "busy": {},
         "backups": True,
         "start": {"leader": "h1"},
-        "group": {"durability": "sync"},
+        "group": {"durability": "sync", "follows_leader": {"vip": f"{VIP}/24", "dns": "bind"}, "client": CLIENT},
         "steps": steps,
         "until": "whole",
         "expect": {"leader_changes": 0, "acknowledged_lost_max": 0, "writable_overlap_s_max": 0},

@@ -14,7 +14,7 @@ from actions.postgres.session import error_summary
 from agent.decision.election.candidate import exclusion_by_settings
 from agent.decision.election.fitness import planned_change
 from agent.decision.election.quorum import is_fresh
-from agent.decision.findings import MAX_PUBLISHED, STARTING, Finding
+from agent.decision.findings import MAX_PUBLISHED, Finding
 from agent.decision.severity import Severity
 from agent.decision.view import View
 from agent.engines.postgres.databases import Databases
@@ -172,8 +172,8 @@ def _examined_candidates(view: View, now: Instant) -> Mapping[str, Faults]:
         name: _faults_of(view, name)
         for name, member in view.members.items()
         if name != view.node and name in view.group.members and is_fresh(member, view.group.renew_s, now) and _may_lead(view, name)
-        if (report := member.preconditions) is not None and len(report.findings) < MAX_PUBLISHED
-        if not any(entry.name == STARTING.name or (entry.name == USABLE and not entry.subject) for entry in report.findings)
+        if (report := member.preconditions) is not None and report.tested_wall_s is not None and len(report.findings) < MAX_PUBLISHED
+        if not any(entry.name == USABLE and not entry.subject for entry in report.findings)
     }
 
 

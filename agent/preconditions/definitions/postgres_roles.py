@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 
 import psycopg
+from psycopg.conninfo import conninfo_to_dict
 
 from actions.base import ActionError
 from actions.postgres.session import error_summary, query_once
@@ -33,9 +34,13 @@ async def postgres_role_expiry(context: Context) -> AsyncIterator[Observation]:
     """No password of a role that quorate or `client` uses [expires soon](security.md#roles-and-tokens)."""
     sections = [postgres_of(context.group, name) for name in context.group.members]
     logins = [login for entry in sections for login in (entry.admin, entry.monitor, entry.replication, entry.rewind) if login is not None]
-    with_password = {login.user for login in logins if login.password is not None or login.password_file is not None}
+    roles = [(login.user, bool(login.password or login.password_file)) for login in logins]
+    if (client := context.group.application_client) is not None:
+        parameters = conninfo_to_dict(client.dsn or "")
+        roles.append((str(parameters.get("user", "")), bool(client.password_file or parameters.get("password"))))
+    with_password = {role for role, has_password in roles if has_password}
     try:
-        rows = await query_once(await context.once_in_thread(local_postgres), _QUERY, ([login.user for login in logins],))
+        rows = await query_once(await context.once_in_thread(local_postgres), _QUERY, ([role for role, _ in roles],))
     except (ActionError, psycopg.Error) as error:
         yield unknown("", f"cannot read the roles on {context.node}: {error_summary(error)}")
         return

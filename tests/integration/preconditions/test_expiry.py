@@ -27,6 +27,8 @@ async def test_role_is_named_14_days_before_its_password_expires(postgres) -> No
     run = make_test(postgres_role_expiry, "postgres", postgres_section(postgres))
     postgres.psql("ALTER ROLE plain VALID UNTIL 'tomorrow'")
     assert await run() == {"": "passed"}, "the file does not use that role"
+    with_client = make_test(postgres_role_expiry, "postgres", postgres_section(postgres), client={"dsn": "postgresql://plain@192.0.2.9/a"})
+    assert await with_client() == {"plain": "failed"}
     states = {"now() + '15 days'": "passed", "now() + '13 days'": "failed", "'-infinity'": "failed", "'infinity'": "passed"}
     for time, state in states.items():
         postgres.psql(f"ALTER ROLE replicator VALID UNTIL '{postgres.psql(f'SELECT {time}')}'")

@@ -14,7 +14,8 @@ from tests.unit.agent.reporting.samples import NOW, leading_view
 
 
 def report(*versions, severity="warning"):
-    return PreconditionReport(tuple(Finding(COLLATIONS, "", "failed", severity, subject=version) for version in versions))
+    findings = tuple(Finding(COLLATIONS, "", "failed", severity, subject=version) for version in versions)
+    return PreconditionReport(findings, tested_wall_s=1.0)
 
 
 CLEAN = report()
@@ -28,6 +29,7 @@ CASES = {
     "the recorded version is not the leader's": ("pg2", "", CLEAN, report("2.41"), "unfit"),
     "the leader is still looking": ("pg2", "2.41", CLEAN, AT_WORK, "warning"),
     "the leader's server has crashed": ("pg2", "2.41", WAS_CRITICAL, AT_WORK, "unfit"),
+    "the leader's agent is of 0.4.0": ("pg2", "2.41", CLEAN, PreconditionReport(), "warning"),
     "the leader's agent runs no tests": ("pg2", "2.41", CLEAN, None, "warning"),
 }
 

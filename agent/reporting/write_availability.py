@@ -208,7 +208,8 @@ def _observe_local(view: View, wait: SyncWait | None, now: Instant) -> WriteObse
     if service.state is ServiceState.UNKNOWN:
         return WriteObservation(view.node, now, service.sentence or "the service has not been checked yet", accepts_writes=None)
     if service.state is not ServiceState.PRIMARY:
-        return _not_primary(view.node, service.polled_at or now, service, view.group)
+        polled_at = service.polled_at or now
+        return replace(_not_primary(view.node, service.since or polled_at, service, view.group), at=polled_at)
     deadline = None if view.held_lease is None else view.held_lease.deadline
     if deadline is not None and has_passed(deadline, now) and not has_passed(deadline, service.polled_at or now):
         return WriteObservation(view.node, now, "its lease has run out since the last poll", accepts_writes=None)

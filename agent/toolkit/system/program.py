@@ -172,8 +172,11 @@ async def _running(
     def kill_when_started(_: object) -> None:
         if starting.exception() is None:
             _signal_group(starting.result())
-            in_thread(starting.result().wait)
+            in_thread(starting.result().wait).add_done_callback(killed.set_result)
+        else:
+            killed.set_result(None)
 
+    killed: asyncio.Future[object] = asyncio.get_running_loop().create_future()
     with contextlib.ExitStack() as stack:
         options.setdefault("stdin", subprocess.DEVNULL)
         pipes = [_Pipe(output, stack) for output in outputs]
@@ -182,7 +185,7 @@ async def _running(
             process = await shielded(starting)
         except asyncio.CancelledError:
             starting.add_done_callback(kill_when_started)
-            await wait_for_future(starting, KILL_WAIT_S)
+            await wait_for_future(killed, KILL_WAIT_S)
             raise
         yield process, pipes
 

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from agent.toolkit.system.program import Tail, run_to_end
-from tests.polling import eventually_async, holds_async
+from tests.polling import eventually, eventually_async, holds_async
 
 LIMIT_BYTES = 64
 
@@ -46,13 +46,19 @@ async def test_timeout_kills_the_whole_process_group(tmp_path: Path) -> None:
     await eventually_async(lambda: not is_alive(child))
 
 
-async def test_cancelled_program_is_killed(tmp_path: Path) -> None:
-    task = asyncio.ensure_future(run(f"echo $$ > {tmp_path}/own; exec sleep 60", 60))
-    await eventually_async(lambda: (tmp_path / "own").exists() and (tmp_path / "own").read_text().strip())
+@pytest.mark.parametrize("is_starting", [False, True])
+async def test_cancelled_program_has_ended_when_the_cancellation_returns(tmp_path: Path, is_starting: bool) -> None:
+    """A program already runs before the thread that starts it has reported back."""
+    pid_file = tmp_path / "own"
+    task = asyncio.ensure_future(run(f"echo $$ > {pid_file}; exec sleep 60", 60))
+    await asyncio.sleep(0)
+    eventually(lambda: pid_file.exists() and pid_file.read_text().strip())  # blocks the loop
+    if not is_starting:
+        await asyncio.sleep(0.1)
     task.cancel()
     with pytest.raises(asyncio.CancelledError):
         await task
-    assert not is_alive(int((tmp_path / "own").read_text()))
+    assert not is_alive(int(pid_file.read_text()))
 
 
 async def test_daemon_left_running_does_not_delay_the_result(tmp_path: Path) -> None:

@@ -207,6 +207,8 @@ class Precondition:
 
     Such a test is repeated before each planned change of leader.
     """
+    compares_members: bool = False
+    """Whether its verdict depends on what the other members have found. Before a planned change, a failure waits for their results."""
     on_request: MemberTest | None = None
     """Repeats the logins to one member when that asks for it (see login_requests.py)."""
     needs_agent: bool = False
@@ -216,7 +218,7 @@ class Precondition:
     in_check: Severity | None = None
     """Critical: a failure of the node itself is an error in `config check`. Warning: that command shows it although it is advice."""
     in_doctor: Severity | None = None
-    """Critical: `doctor` counts a failure as critical although it is advice."""
+    """Critical: `doctor` counts a failure as critical although it is advice. Info: it only suggests the remedy, and exits with 0."""
     topic: str = ""
     """The topic of its findings in `doctor`, if a release has called it something other than its name."""
     every_s: float = DEFAULT_INTERVAL_S

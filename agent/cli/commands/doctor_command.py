@@ -25,6 +25,7 @@ from agent.toolkit.clock import SystemClock
 from agent.toolkit.text import pluralise
 
 MAX_PARALLEL_REQUESTS = 16
+NOTE_LABELS: Mapping[str, str] = {FindingState.ACCEPTED: "accepted", FindingState.FAILED: "suggestion"}
 
 app = typer.Typer()
 
@@ -54,8 +55,8 @@ def doctor(
     """Show whether the setup is ready for production.
 
     Examines the configuration, every agent and the coordinator, and changes nothing. Each finding has its consequence and its remedy. The
-    exit code is 0 without findings, 1 with warnings, and 2 if a finding is critical. What is accepted or could not be tested is listed, but
-    does not count.
+    exit code is 0 without findings, 1 with warnings, and 2 if a finding is critical. What is accepted, could not be tested or is only a
+    suggestion is listed, but does not count.
 
     Example: quorate doctor --ignore async_durability
     """
@@ -67,8 +68,9 @@ def doctor(
     statuses = None if offline else _statuses(configuration, options.client(configuration))
     results = (*asyncio.run(_own_results(configuration, statuses)), *_reported_results(statuses or {}))
     listed = [finding for finding in _findings(results, definitions) if not ignored & {finding.topic, finding.name}]
-    findings = sorted((finding for finding in listed if finding.state == FindingState.FAILED), key=lambda f: not f.is_critical)
-    notes = [finding for finding in listed if finding.state != FindingState.FAILED]
+    suggestions = {name for name, entry in definitions.items() if entry.in_doctor is Severity.INFO}
+    notes = [finding for finding in listed if finding.state != FindingState.FAILED or finding.name in suggestions]
+    findings = sorted((finding for finding in listed if finding not in notes), key=lambda f: not f.is_critical)
     if options.output is Output.JSON:
         echo_json({"ready": not findings, "findings": [*map(asdict, findings)], "notes": [*map(asdict, notes)]})
     else:
@@ -83,7 +85,9 @@ def _lines(findings: list[Entry], notes: list[Entry], *, offline: bool) -> Itera
         yield f"{'critical' if finding.is_critical else 'warning'} [{finding.topic}] {finding.sentence}"
         yield f"  {finding.remedy}"
     for note in notes:
-        yield f"{'accepted' if note.state == FindingState.ACCEPTED else 'not tested'} [{note.name}] {note.sentence}"
+        yield f"{NOTE_LABELS.get(note.state, 'not tested')} [{note.name}] {note.sentence}"
+        if note.state == FindingState.FAILED:
+            yield f"  {note.remedy}"
     if findings:
         yield f"{pluralise(len(findings), 'finding')}. To accept a risk, add --ignore TOPIC"
     else:

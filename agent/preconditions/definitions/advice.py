@@ -87,6 +87,7 @@ def backups_configured(context: Context) -> Iterator[Observation]:
 @_in_file(
     consequence="nothing tests that applications could connect after a failover",
     remedy="Set `client` to the connection that they use (docs/applications.md)",
+    in_doctor=Severity.INFO,
 )
 def client_configured(context: Context) -> Iterator[Observation]:
     """A group with data has a [`client`](applications.md#test-the-connection)."""

@@ -64,7 +64,6 @@ def topics(quorate: Run, file: Path, *options: str) -> tuple[int, list[str]]:
         ("peer_key_file: /etc/quorate/peer.key, ", "", (1, ["no_peer_key"])),
         ("witnesses: [edge]", "fence: [seal]", (2, ["missing_fence", "too_few_voters"])),
         ("    backups: {pgbackrest: {stanza: main}}\n", "", (2, ["no_backup"])),
-        ("    client: {dsn: host=192.0.2.100}\n", "", (1, ["client_configured"])),
         ("{team: {webhook", "{team: {every: 1m, webhook", (1, ["no_notification"])),
         (", tokens_file: /etc/quorate/tokens.yaml", "", (1, ["configuration"])),
     ],
@@ -74,6 +73,15 @@ def test_each_risk_in_the_file_is_found_and_can_be_accepted(quorate: Run, tmp_pa
     file.write_text(READY.replace(old, new))
     assert topics(quorate, file, "--offline") == expected
     assert topics(quorate, file, "--offline", *(f"--ignore={topic}" for topic in expected[1])) == (0, [])
+
+
+def test_client_is_advised_without_failing_a_setup_that_an_earlier_release_called_ready(quorate: Run, tmp_path: Path) -> None:
+    file = tmp_path / "quorate.yaml"
+    file.write_text(READY.replace("    client: {dsn: host=192.0.2.100}\n", ""))
+    assert topics(quorate, file, "--offline") == (0, [])
+    (note,) = json.loads(quorate("doctor", "--config", file, "--offline", "--output", "json").out)["notes"]
+    assert (note["name"], note["state"]) == ("client_configured", "failed")
+    assert note["remedy"] in quorate("doctor", "--config", file, "--offline").out
 
 
 def test_misspelt_topic_is_a_usage_error(quorate: Run, dead_config: Path) -> None:

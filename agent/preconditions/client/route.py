@@ -9,7 +9,7 @@ from agent.decision.routing.client_route import client_reports, is_route_confirm
 from agent.decision.severity import Severity
 from agent.decision.view import View, VipState
 from agent.preconditions.client.connection import Connection
-from agent.preconditions.client.pace import Pace
+from agent.preconditions.client.pace import INTERVAL_S, Pace
 from agent.preconditions.definition import Context, Observation, failed, passed, unknown, untestable
 from agent.preconditions.reachability import is_in_maintenance
 from agent.toolkit.instant import Instant, observer_elapsed_s
@@ -17,6 +17,12 @@ from agent.toolkit.text import clean
 from checks.network import Failure, Reason
 
 MAX_CACHE_WAIT_S = 300.0
+
+
+def _first_interval_s(view: View) -> float:
+    """All nodes try the route when something has changed. They then take turns, and a failure on one makes the others try at once."""
+    nodes = sorted({*view.group.nodes, view.node})
+    return INTERVAL_S * (nodes.index(view.node) + 1) / len(nodes)
 
 
 class RouteTest:
@@ -49,6 +55,7 @@ class RouteTest:
             self._epoch_seen_at = clock.now()
         if self.pace.is_due(circumstances, clock.now()):
             failure = await self._failure(connection, leader, record.epoch)
+            self.pace.interval_s = INTERVAL_S if circumstances == self.pace.circumstances else _first_interval_s(view)
             self.pace.note_attempt(circumstances, clock.now())
             problem = "" if failure is None else clean(failure.sentence)
             is_broken = failure is not None and failure.is_conclusive and failure.reason is not Reason.FAILED

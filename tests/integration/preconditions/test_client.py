@@ -248,6 +248,17 @@ async def test_redis_user_must_exist_on_the_candidate(redis_pair: tuple[RedisSer
     assert await Witness("redis", ports, client={"host": "127.0.0.1", "port": replica.port}).results() == MISROUTED
 
 
+async def test_nodes_try_the_route_in_turn(redis_pair: tuple[RedisServer, RedisServer]) -> None:
+    """All three learn of a new leader at the same moment. If they kept in step, a broken route would pass for a whole minute."""
+    primary, replica = redis_pair
+    witness = Witness("redis", (primary.port, replica.port), client={"host": "127.0.0.1", "port": primary.port, "user": "app"})
+    primary.do("ACL", "SETUSER", "app", "on", "nopass", "+get")
+    assert (await witness.results())["route"] == "passed"
+    assert (await witness.results(after_s=21))["route"] == "passed"
+    primary.do("ACL", "DELUSER", "app")
+    assert [(await witness.results(after_s=wait_s))["route"] for wait_s in (59, 2)] == ["passed", "critical"]
+
+
 async def test_node_that_cannot_log_in_raises_no_false_alarm(redis_pair: tuple[RedisServer, RedisServer]) -> None:
     ports = redis_pair[0].port, redis_pair[1].port
     witness = Witness("redis", ports, drills={"client": {"host": "127.0.0.1", "port": ports[0], "password_file": "/none/password"}})

@@ -17,7 +17,7 @@ from agent.engines.contract import HasInventory
 from agent.preconditions.definition import Context, Observation, failed
 from agent.reporting.differences import MAX_LISTED, Difference, Pair, differences
 from agent.reporting.group_status import leadership
-from agent.reporting.inventories import REPORT_PERIODS, inventories
+from agent.reporting.inventories import inventories
 from agent.toolkit.codec import CodecError, dumps, loads
 from agent.toolkit.files import StorageError, replace_file
 from agent.toolkit.instant import Instant, observer_elapsed_s
@@ -63,9 +63,6 @@ class Comparison:
             if self._stored_for is None:
                 await self._restore(own)
             self._compare(own)
-            if planned_change(self._view) and self._harms(self._found):  # the leader is reading its inventory again too
-                await asyncio.sleep(min(STEP_TIMEOUT_S, REPORT_PERIODS * self._view.group.renew_s))
-                self._compare(own)
             await self._store()
         return self._observations()
 

@@ -23,6 +23,7 @@ from agent.preconditions.definition import DEFAULT_INTERVAL_S, RunningAgent, Sco
 from agent.preconditions.login_requests import LoginRequests
 from agent.preconditions.results import report_of
 from agent.preconditions.testing import Tester
+from agent.reporting.inventories import REPORT_PERIODS
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.threads import in_thread
 from agent.toolkit.waiting import cancel_and_wait
@@ -32,6 +33,7 @@ FIRST_TEST_WITHIN_S = 3.0
 MIN_INTERVAL_S = 0.5
 FAILING_INTERVAL_S = 5.0
 PUBLISH_INTERVAL_S = 10.0
+MAX_REPORT_WAIT_S = 3.0
 STOP_TIMEOUT_S = 0.2
 
 
@@ -124,9 +126,16 @@ class PreconditionRunner:
             self._changes[group] = change, asyncio.create_task(self._test_successor(group, change), name="test the successor")
 
     async def _test_successor(self, group: str, change: str) -> None:
-        await asyncio.gather(*(self._test(tester, counts_at_once=True) for tester in self._fitness_testers(group)))
+        await asyncio.gather(*map(self._test_for_change, self._fitness_testers(group)))
         self._tested_for[group] = change
         self._publish()
+
+    async def _test_for_change(self, tester: Tester) -> None:
+        if tester.precondition.compares_members and (view := tester.context.view) is not None:
+            await self._test(tester)
+            if any(result.degrades or result.is_pending for result in tester.results):  # the others may be about to find the same
+                await asyncio.sleep(min(MAX_REPORT_WAIT_S, REPORT_PERIODS * view.group.renew_s))
+        await self._test(tester, counts_at_once=True)
 
     def _fitness_testers(self, group: str) -> list[Tester]:
         return [tester for tester in self._testers if tester.precondition.rules_out_successor and tester.context.group_name in ("", group)]

@@ -200,6 +200,7 @@ def _is_compared(context: Context) -> bool:
     applies=_is_compared,
     runs_while=lambda context: context.view or _access(context),
     rules_out_successor=True,
+    compares_members=True,
     needs_agent=True,
     every_s=5.0,
     names=(

@@ -71,6 +71,7 @@ def _new_survey(context: Context) -> _Survey:
         ),
     ),
     rules_out_successor=True,
+    compares_members=True,
     needs_agent=True,
     every_s=5.0,
     confirm_s=15.0,  # the other members first look for the same fault

@@ -441,9 +441,10 @@ class GroupReporter:
 
     async def _write_history(self, epoch: int, write: Callable[[], Awaitable[None]]) -> None:
         """Write to the history, with retries. The writes are idempotent, so one whose outcome is unknown can be repeated."""
+        attempts = Polling(HISTORY_RETRY_TIMEOUT_S, HISTORY_RETRY_S)  # the time behind earlier writes counts
         try:
             async with self._history_order:
-                await Polling(HISTORY_RETRY_TIMEOUT_S, HISTORY_RETRY_S).retry(write, QuorateError)
+                await attempts.retry(write, QuorateError)
         except QuorateError as error:
             self._note(EventKind.COMMAND_FAILED, f"could not write the history of epoch {epoch}: {error}", self._clock.now())
 

@@ -328,7 +328,8 @@ def _wait_until_settled(lab: Lab, first_step_ns: int, since_ns: int) -> bool:
             return lab.has_recovered(since_ns)
         return expect.acknowledged_lost_max is None or lab.has_write_since(since_ns)
 
-    return (_wait_until(lab, is_settled, lab.effective_timeout_s(SETTLE_TIMEOUT_S)) and bool(expect.all_streaming)) or lab.all_streaming()
+    timeout_s = 0.0 if lab.script_failures else lab.effective_timeout_s(SETTLE_TIMEOUT_S)
+    return (_wait_until(lab, is_settled, timeout_s) and bool(expect.all_streaming)) or lab.all_streaming()
 
 
 def _leader_changes(lab: Lab, first_step_ns: int) -> int:

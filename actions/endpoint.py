@@ -21,6 +21,9 @@ from pydantic import BaseModel
 
 from actions.base import ActionError, Guard
 
+FLOATING_IP_PREFIX = "floating_ip "
+"""Begins the name of every route that assigns a VIP. Other agents know it by that, because the heartbeat can gain no field for it."""
+
 POLL_INTERVAL_S = 10.0
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import ClassVar
 
-from actions.endpoint import LeaderEndpoint, OptionsT
+from actions.endpoint import FLOATING_IP_PREFIX, LeaderEndpoint, OptionsT
 from actions.vip.interfaces import Address
 
 
@@ -23,4 +23,4 @@ class FloatingIp(LeaderEndpoint[OptionsT]):
 
     @property
     def name(self) -> str:
-        return f"floating_ip {self._address} ({self.kind})"
+        return f"{FLOATING_IP_PREFIX}{self._address} ({self.kind})"

@@ -10,6 +10,7 @@ from agent.configuration.engine_section import instance_of
 from agent.configuration.model import Configuration, Group
 from agent.configuration.postgres_settings import RELOADABLE_KEYS
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.text import abridged
 
 MAX_LISTED_KEYS = 12
 GROUP_SETTINGS: Mapping[str, Callable[[Group], object]] = {
@@ -52,8 +53,7 @@ def refuse_restart_only(old: Configuration, new: Configuration) -> None:
     ]
     changed += ["the instance settings of a group"] if _instances(old, new, common_groups) != _instances(new, old, common_groups) else []
     if changed:
-        more = f" and {len(changed) - MAX_LISTED_KEYS} more" if len(changed) > MAX_LISTED_KEYS else ""
-        raise RestartNeeded(new, f"{', '.join(changed[:MAX_LISTED_KEYS])}{more}", moves_state=_state_location(old) != _state_location(new))
+        raise RestartNeeded(new, abridged(changed, MAX_LISTED_KEYS), moves_state=_state_location(old) != _state_location(new))
 
 
 def _state_location(configuration: Configuration) -> object:

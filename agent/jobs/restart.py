@@ -20,6 +20,7 @@ from agent.reporting.inventories import REPORT_PERIODS, inventories
 from agent.reporting.status import GroupStatus
 from agent.toolkit.polling import Polling
 from agent.toolkit.restarting import UPKEEP_INTERVAL_S
+from agent.toolkit.text import abridged
 from agent.toolkit.units import format_elapsed
 
 POLL_S = 0.1
@@ -174,9 +175,8 @@ class RestartSteps(JobKind[P, R]):
         except ActionError as error:
             raise JobUndecided(f"cannot tell whether {node} has kept its users and settings: {error}. {compare}") from None
         if lost:
-            more = f" and {len(lost) - MAX_LISTED} more" if len(lost) > MAX_LISTED else ""
             raise JobFailed(
-                f"the restart of {node} discarded changes made at run time: {', '.join(lost[:MAX_LISTED])}{more}."
+                f"the restart of {node} discarded changes made at run time: {abridged(lost, MAX_LISTED)}."
                 f" They were set again in memory, and no further member was restarted. {KEEP_ADVICE}"
             )
 

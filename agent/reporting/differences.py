@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from agent.decision.settings import DIGEST_PREFIX, rule_digests
 from agent.decision.view import AclUser, Inventory, RedisAccess, RuleTraits
 from agent.reporting.inventories import DEFAULT, differing_settings
+from agent.toolkit.text import abridged
 
 MAX_LISTED = 5
 READ_ONLY = "default_transaction_read_only"
@@ -66,8 +67,7 @@ def differences(pair: Pair) -> list[Difference]:
 
 
 def _listed(items: Collection[str] | Collection[int]) -> str:
-    more = f" and {len(items) - MAX_LISTED} more" if len(items) > MAX_LISTED else ""
-    return ", ".join(map(str, sorted(items)[:MAX_LISTED])) + more
+    return abridged(sorted(items), MAX_LISTED)
 
 
 # ------------------------------------------------------------------ settings

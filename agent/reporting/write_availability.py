@@ -13,6 +13,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Protocol
 
+from actions.endpoint import FLOATING_IP_PREFIX
 from agent.decision.election.quorum import FRESH_PERIODS, counted_votes, is_fresh
 from agent.decision.group import GroupSpec
 from agent.decision.lease import LeaseState
@@ -42,8 +43,6 @@ REPORT_DELAYS_S: Mapping[str, float] = {
     RefusalCause.OTHER: WRITE_PROBE_TIMEOUT_S,
 }
 """For how long commits have already been waiting when a primary first reports each cause."""
-FLOATING_IP = "floating_ip "
-"""How the name of a route begins that assigns a VIP through a cloud or a command."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,7 +145,7 @@ def through_vips(
 ) -> WriteObservation:
     """Return the observation for clients that use the member's VIPs. One whose state is unknown is assumed to be where it was."""
     states = [(vip.name, vip.present) for vip in vips]
-    states += [(endpoint.name, endpoint.here) for endpoint in endpoints if endpoint.name.startswith(FLOATING_IP)]
+    states += [(endpoint.name, endpoint.here) for endpoint in endpoints if endpoint.name.startswith(FLOATING_IP_PREFIX)]
     has_moved = previous is not None and previous.last_writer not in (None, writes.node)
     missing = next((name for name, is_here in states if is_here is False or (is_here is None and has_moved)), None)
     if missing is None or not writes.accepts_writes:

@@ -9,7 +9,17 @@ from ipaddress import IPv4Interface, IPv6Interface
 from pydantic import BaseModel
 
 from actions.base import ActionError, Guard
-from actions.endpoint import AnyEndpoint, EndpointEvent, EndpointState, Leader, LeaderEndpoint, OptionsT, PausableEndpoint, PauseRegister
+from actions.endpoint import (
+    FLOATING_IP_PREFIX,
+    AnyEndpoint,
+    EndpointEvent,
+    EndpointState,
+    Leader,
+    LeaderEndpoint,
+    OptionsT,
+    PausableEndpoint,
+    PauseRegister,
+)
 from actions.loading import Package, known_kinds, load_kind
 from actions.vip.options import CloudVipOptions, ExecVipOptions, HetznerOptions
 from agent.configuration.engine_section import instance_of
@@ -47,7 +57,8 @@ def _endpoints_of_entry(config_path: str, group: Group, entry: FollowsLeaderEntr
     if isinstance(entry.vip, CloudVipOptions | ExecVipOptions) and applies_in(site, entry.vip):
         extra = entry.vip.cloud.provider if isinstance(entry.vip, CloudVipOptions) else ""
         for address in entry.vip.addresses:
-            yield _build_endpoint(config_path, f"floating_ip {address.ip}", partial(_floating_ip, address, group), entry.vip, extra)
+            name = f"{FLOATING_IP_PREFIX}{address.ip}"
+            yield _build_endpoint(config_path, name, partial(_floating_ip, address, group), entry.vip, extra)
 
 
 def _floating_ip(address: IPv4Interface | IPv6Interface, group: Group, options: CloudVipOptions | ExecVipOptions) -> AnyEndpoint:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+from collections.abc import Sequence
 
 from agent.toolkit.security.masking import mask
 
@@ -36,6 +37,12 @@ def single_line(text: str, max_length: int = MAX_LINE_LENGTH) -> str:
 def shorten(text: str, max_length: int) -> str:
     """Truncate the text to `max_length` characters, ending with an ellipsis if any were removed."""
     return text if len(text) <= max_length else f"{text[: max_length - 1]}\u2026"
+
+
+def abridged(items: Sequence[object], limit: int) -> str:
+    """List the first `limit` items, and say how many more there are."""
+    more = f" and {len(items) - limit} more" if len(items) > limit else ""
+    return ", ".join(map(str, items[:limit])) + more
 
 
 def as_suffix(text: str) -> str:

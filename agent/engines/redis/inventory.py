@@ -19,6 +19,7 @@ from actions.redis.session import RedisRefused, RedisSession, connected
 from agent.coordination.peers.keys import load_peer_keys
 from agent.decision.settings import with_settings
 from agent.decision.view import AclUser, Inventory, RedisAccess
+from agent.toolkit.clients.redis_client import info_fields
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.text import clean, single_line
 from agent.toolkit.threads import in_thread
@@ -54,13 +55,13 @@ async def read_inventory(address: Address, peer_key_file: Path | None) -> Invent
 
 
 def _with_info(inventory: Inventory, info: str) -> Inventory:
-    fields = dict(re.findall(r"^(\w+):(\S+)", info, re.MULTILINE))
+    fields = info_fields(info)
     product = "valkey" if "valkey_version" in fields else "redis"
     version = tuple(map(int, re.findall(r"\d+", fields.get(f"{product}_version", ""))[:3]))
     usage = (
         ("maxmemory", int(fields.get("used_memory", 0))),
         ("maxclients", int(fields.get("connected_clients", 0))),
-        ("databases", max(map(int, re.findall(r"^db(\d+):", info, re.MULTILINE)), default=0)),
+        ("databases", max((int(name[2:]) for name in fields if re.fullmatch(r"db\d+", name)), default=0)),
     )
     data_format = max((number for first, number in DATA_FORMATS[product].items() if first <= version), default=0)
     return replace(inventory, usage=usage, server_version=version, data_format=data_format)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from dataclasses import replace
 
 from agent.configuration.engine_section import redis_of
@@ -12,6 +11,7 @@ from agent.engines.redis.adapter import address_of
 from agent.engines.redis.reader import server_of
 from agent.preconditions.client.connection import TIMEOUT_S, Answer, Connection, Host
 from agent.preconditions.definition import Context
+from agent.toolkit.clients.redis_client import info_fields
 from agent.toolkit.threads import in_thread
 from checks.base import CheckOptions
 from checks.findings import Cause
@@ -80,5 +80,5 @@ async def _if_permitted(session: Session, *command: str) -> object:
 
 
 def _answer_in(info: str) -> Answer:
-    run_id = re.search(r"^run_id:(\w+)", info, re.MULTILINE)
-    return Answer("\nrole:slave" in info, run_id[1] if run_id else "")
+    fields = info_fields(info)
+    return Answer(fields.get("role") == "slave", fields.get("run_id", ""))

@@ -129,7 +129,7 @@ async def test_page_shows_the_problem_and_the_next_step_in_each_state(group: Red
         page = Page(browser, group)
         witness = next(name for name in group.api if name != first)
         await page.open(witness)
-        await page.assert_shows("well", "good", f"primary: {first}", "Failover to")
+        await page.assert_shows("well", "good", f"primary: {first}", "is ready (tested", "without the application's connection")
 
         group.kill(first)
         second = await group.leader(other_than=first)

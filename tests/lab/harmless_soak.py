@@ -8,11 +8,22 @@ from collections.abc import Callable
 import yaml
 
 from tests.lab.scenario import Scenario, parse
+from tests.servers.postgres import PASSWORDS
 
 ROUND_S = 30
 MAX_STALL_S = 3.0
 VIP = "192.0.2.100"
-CLIENT = {"dsn": f"host={VIP} user=plain dbname=postgres", "query": "SELECT 1"}
+CLIENT = {
+    "dsn": f"host={VIP} user=quorate password={PASSWORDS['quorate']} dbname=postgres sslmode=verify-full sslrootcert=CA_FILE",
+    "query": "SELECT 1",
+}
+SERVE_TLS = f"""
+cd "$LAB"
+test -e db.key || openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=db -addext subjectAltName=IP:{VIP} -keyout db.key -out db.crt
+chown --reference "$DATA" db.key db.crt
+printf '%s\\n' "ssl = on" "ssl_key_file = '$LAB/db.key'" "ssl_cert_file = '$LAB/db.crt'" >> "$CONF"
+sed -i "s|CA_FILE|$LAB/db.crt|" "$QUORATE_CONFIG"
+"""
 HOSTS = ("leader", "leader", "h2", "h3", "all")
 RECORD_PRIMARY = 'sql "SELECT pg_postmaster_start_time()" > $LAB/started; quorate backup setup main'
 CHECK_PRIMARY = 'prints "$(< $LAB/started)" sql "SELECT pg_postmaster_start_time()"; prints 1 status epoch; no_precondition_has_failed'
@@ -74,6 +85,7 @@ def generate(duration_s: float, seed: int) -> Scenario:
     tree = {
         "busy": {},
         "backups": True,
+        "before": [{"host": host, "shell": SERVE_TLS} for host in ("h1", "h2", "h3")],
         "start": {"leader": "h1"},
         "group": {"durability": "sync", "follows_leader": {"vip": f"{VIP}/24", "dns": "bind"}, "client": CLIENT},
         "steps": steps,

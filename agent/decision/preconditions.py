@@ -44,6 +44,8 @@ class ClientReport:
     """The route has worked before, or every node has a `client`. A `drills.client` alone may never have been meant for this test."""
     works_on: tuple[str, ...] = ()
     """The candidates that have accepted the connection."""
+    is_split: bool = False
+    """Some connections in a row reached the primary, and others another server. No other node's success outweighs that."""
 
     def sentence(self, node: str, leader: str) -> str:
         return f"the application's connection does not reach {leader} from {node} ({self.problem})"

@@ -31,10 +31,10 @@ def is_route_confirmed(view: View, reports: Mapping[str, ClientReport | None]) -
     """Return whether the application's connection has reached the primary of this epoch.
 
     One node is enough, because the others may not be admitted. But the leader reaches its own VIP without the network, so it is enough
-    only if no standby in its site finds the route broken.
+    only if no standby in its site finds the route broken. A route that is only sometimes right is never confirmed.
     """
     record = view.lease.record
-    if record is None:
+    if record is None or any(report and report.epoch == record.epoch and report.is_split for report in reports.values()):
         return False
     reached = {name for name, report in reports.items() if report and report.epoch == record.epoch and not report.problem}
     if reached != {record.holder}:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from agent.configuration.routing import leader_hosts
 from agent.decision.preconditions import ClientReport
 from agent.decision.routing.client_route import client_reports, is_route_confirmed
 from agent.decision.severity import Severity
@@ -13,10 +14,17 @@ from agent.preconditions.client.pace import INTERVAL_S, Pace
 from agent.preconditions.definition import Context, Observation, failed, passed, unknown, untestable
 from agent.preconditions.reachability import is_in_maintenance
 from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.polling import Polling
 from agent.toolkit.text import clean
 from checks.network import Failure, Reason
 
 MAX_CACHE_WAIT_S = 300.0
+SERIES_LENGTH = 6
+"""How many connections in a row must reach the primary through a proxy, which may also have another server."""
+SERIES_BUDGET_S = 2.0
+STANDBY_ANSWERS = Failure(Reason.READ_ONLY, "a standby answers")
+OTHER_SERVER_ANSWERS = Failure(Reason.UNREACHABLE, "another server answers")
+WRONG_SERVERS = (STANDBY_ANSWERS, OTHER_SERVER_ANSWERS)
 
 
 def _first_interval_s(view: View) -> float:
@@ -54,16 +62,40 @@ class RouteTest:
             self.pace = Pace()
             self._epoch_seen_at = clock.now()
         if self.pace.is_due(circumstances, clock.now()):
-            failure = await self._failure(connection, leader, record.epoch)
-            self.pace.interval_s = INTERVAL_S if circumstances == self.pace.circumstances else _first_interval_s(view)
+            is_routine = circumstances == self.pace.circumstances
+            failure, is_split = await self._try(connection, leader, record.epoch, trusts_one=is_routine and not self.report.problem)
+            self.pace.interval_s = INTERVAL_S if is_routine else _first_interval_s(view)
             self.pace.note_attempt(circumstances, clock.now())
             problem = "" if failure is None else clean(failure.sentence)
             is_broken = failure is not None and failure.is_conclusive and failure.reason is not Reason.FAILED
-            self.report = replace(self.report, epoch=record.epoch, problem=problem, is_route_broken=is_broken)
+            self.report = replace(self.report, epoch=record.epoch, problem=problem, is_route_broken=is_broken, is_split=is_split)
         observation = self._judge(self._context.view or view, leader)
         is_urgent = self.report.is_route_broken or (self.report.is_required and bool(self.report.problem))
         self.pace.note_result(is_failing=is_urgent and observation.is_testable)
         return observation
+
+    async def _try(self, connection: Connection, leader: str, epoch: int, *, trusts_one: bool) -> tuple[Failure | None, bool]:
+        """Return the failure, if any, and whether the route leads to the primary only sometimes."""
+        first = await self._failure(connection, leader, epoch)
+        needs_series = first in WRONG_SERVERS or (first is None and not trusts_one)
+        if not needs_series or not self._may_balance(connection):
+            return first, False
+        outcomes = [first]
+        async for _ in Polling(SERIES_BUDGET_S, 0):
+            outcomes.append(await self._failure(connection, leader, epoch))
+            if len(outcomes) == SERIES_LENGTH:
+                break
+        wrong = next((outcome for outcome in outcomes if outcome in WRONG_SERVERS), None)
+        if wrong is None or None not in outcomes:
+            return wrong, False
+        return replace(wrong, sentence=f"{wrong.sentence} some of the connections"), True
+
+    def _may_balance(self, connection: Connection) -> bool:
+        """Return whether something other than a database's own port answers. The members of a service cannot be told apart."""
+        group = self._context.group
+        addresses = {*leader_hosts(group), *(member.address for member in connection.members.values())}
+        ports = {member.port for member in connection.members.values()}
+        return group.engine != "service" and any(host.address not in addresses or host.port not in ports for host in connection.hosts)
 
     async def _failure(self, connection: Connection, leader: str, epoch: int) -> Failure | None:
         answer = await connection.through_route(leader)
@@ -71,14 +103,14 @@ class RouteTest:
             return answer
         self.is_pooled = answer.is_pooled
         if answer.is_standby:
-            return Failure(Reason.READ_ONLY, "a standby answers")
+            return STANDBY_ANSWERS
         if not answer.identity or self._identity == (epoch, answer.identity):
             return None
         primary = await connection.identify(leader)
         if isinstance(primary, Failure):
             return Failure(Reason.LOCAL, f"it is unknown which server answers, because {primary.sentence}")
         self._identity = epoch, primary.identity
-        return None if primary.identity == answer.identity else Failure(Reason.UNREACHABLE, "another server answers")
+        return None if primary.identity == answer.identity else OTHER_SERVER_ANSWERS
 
     def _judge(self, view: View, leader: str) -> Observation:
         context = self._context

@@ -26,6 +26,7 @@ from agent.preconditions.definition import Context
 from agent.preconditions.definitions.client import client_connection
 from tests.plugins.left_out import require_part
 from tests.polling import WAIT_LIMIT_S, eventually
+from tests.servers.haproxy import HAProxyServer
 from tests.servers.pgbouncer import DATABASE, PgBouncerServer
 from tests.servers.postgres import PASSWORDS, PostgresServer, copy_new_cluster
 from tests.servers.postgres_member import standby_of
@@ -257,6 +258,17 @@ async def test_nodes_try_the_route_in_turn(redis_pair: tuple[RedisServer, RedisS
     assert (await witness.results(after_s=21))["route"] == "passed"
     primary.do("ACL", "DELUSER", "app")
     assert [(await witness.results(after_s=wait_s))["route"] for wait_s in (59, 2)] == ["passed", "critical"]
+
+
+async def test_proxy_that_also_sends_clients_to_a_replica_fails_every_time(redis_pair: tuple[RedisServer, RedisServer]) -> None:
+    primary, replica = redis_pair
+    with HAProxyServer(require_part("HAProxy"), {"pg1": primary.port, "pg2": replica.port}) as proxy:
+        proxy.start()
+        witness = Witness("redis", (primary.port, replica.port), client={"host": "127.0.0.1", "port": proxy.port})
+        witness.hears("pg2", preconditions=PreconditionReport(client=ClientReport(epoch=3)))  # it happened to reach the primary
+        assert [await witness.results() for _ in range(3)] == [MISROUTED] * 3
+        proxy.run_command("disable server app/pg2")
+        assert await witness.results() == WORKS
 
 
 async def test_node_that_cannot_log_in_raises_no_false_alarm(redis_pair: tuple[RedisServer, RedisServer]) -> None:

@@ -702,8 +702,8 @@ groups:                                # failover groups, each with one lease an
         #password: secret
         #password_file: /etc/quorate/redis-replication.password
       #min_replicas_to_write: 1        # Redis rejects writes unless this many replicas responded within the lease ttl (at least 2s), which
-                                       # fences it independently of quorate. 0: a primary without replicas keeps accepting writes. Default:
-                                       # as in redis.conf
+                                       # fences it independently of quorate. 0: a primary without replicas keeps accepting writes. With
+                                       # more than the number of members minus two, writes stop when a host is lost. Default: as in redis.conf
       #start_timeout: 1m               # a start fails if loading makes no progress for this long
       #stop_timeout: 5s                # maximum time for a clean shutdown; Redis is then stopped by force once a replica has all data
       #rejoin_timeout: 1h              # a full resynchronisation that makes no progress for this long is restarted

@@ -177,6 +177,8 @@ class Inventory:
     server_version: tuple[int, ...] = ()
     data_format: int = 0
     """The version of Redis's snapshots, or 0 if unknown. A server cannot load a later one."""
+    min_replicas: int = 0
+    """How many replicas a Redis would need to accept writes as the primary."""
 
     @property
     def needs_restart(self) -> bool:

@@ -81,7 +81,7 @@ def _settings(pair: Pair) -> Iterator[Difference]:
         yield Difference("postgres_writable", "", f"{pair.member} has {READ_ONLY} = on", remedy, "refuse writes")
     if not standby.settings_digest or primary.settings_digest in ("", standby.settings_digest):
         return
-    remedy = "Set the same value on every member, or declare the difference in quorate.yaml"
+    remedy = "Set the same value on every member, or declare the difference (docs/preconditions.md#comparison-of-the-members)"
     if primary.settings is None and not pair.own_parameters:
         yield Difference("same_settings", "", f"settings differ between {pair.leader} and {pair.member}", remedy)
     for name, values in differing_settings({pair.leader: primary, pair.member: standby}).items():

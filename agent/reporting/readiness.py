@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
-from agent.decision.findings import MAX_PUBLISHED, FindingState, Source, fault
+from agent.decision.findings import MAX_PUBLISHED, Finding, FindingState, Source, fault
 from agent.decision.preconditions import CLIENT_CONNECTION, CLIENT_ROUTE, PreconditionReport
 from agent.decision.routing.client_route import client_reports, is_route_confirmed, running_leader
 from agent.decision.severity import Severity
 from agent.decision.view import View
 from agent.reporting.status import GroupStatus, ReadinessStatus
 from agent.toolkit.instant import Instant
+from agent.toolkit.text import pluralise
 from agent.toolkit.units import format_elapsed
 
 
@@ -39,8 +40,11 @@ def readiness_of(group: GroupStatus, view: View, wall_s: float) -> ReadinessStat
     if not (group.failover_possible and group.heirs and group.writes and group.writes.taken):
         return ReadinessStatus()
     candidate = group.heirs[0]
-    if any(finding.defeats_failover and finding.member in ("", candidate) for finding in group.findings):
+    if any(_counts_against(finding, candidate) for finding in group.findings):
         return ReadinessStatus(candidate=candidate)
+    if missing := _missing_standbys(group, view, candidate):
+        sentence = f"Failover to {candidate} is possible, but it would accept no writes until it has {pluralise(missing, 'more standby')}"
+        return ReadinessStatus(candidate=candidate, sentence=sentence)
     nodes = (member.name for member in group.members if member.is_reachable and member.name in view.members)
     reports = {name: view.members[name].preconditions or PreconditionReport() for name in nodes}
     times = [report.tested_wall_s for report in reports.values() if report.tested_wall_s is not None]
@@ -54,6 +58,19 @@ def readiness_of(group: GroupStatus, view: View, wall_s: float) -> ReadinessStat
     scope = "with" if includes_client else "without"
     sentence = f"Failover to {candidate} is ready (tested {age} ago, {scope} the application's connection)"
     return ReadinessStatus(is_ready=True, candidate=candidate, tested_wall_s=min(times), includes_client=includes_client, sentence=sentence)
+
+
+def _counts_against(finding: Finding, candidate: str) -> bool:
+    is_own_fault = finding.source == Source.SERVER and finding.degrades and finding.node == candidate
+    return is_own_fault or (finding.defeats_failover and finding.member in ("", candidate))
+
+
+def _missing_standbys(group: GroupStatus, view: View, candidate: str) -> int:
+    """Return how many standbys the candidate would lack without the leader's host, in strict mode or for min-replicas-to-write."""
+    inventory = view.members[candidate].inventory if candidate in view.members else None
+    needed = max(int(group.is_strict), 0 if inventory is None else inventory.min_replicas)
+    others = [member for member in group.members if member.name != candidate and member.is_reachable and member.receiving]
+    return max(0, needed - len(others))
 
 
 def _not_passed(group: GroupStatus, candidate: str) -> Iterator[str]:

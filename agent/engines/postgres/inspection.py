@@ -195,8 +195,8 @@ class Inspection:
         except ActionTimeout:
             if not facts.in_recovery:
                 raise
-            sentence = f"restore_command did not finish within {START_RESTORE_TIMEOUT_S:g} s, which would delay a failover"
-            return [_fault("slow_archive", sentence)]
+            sentence = f"restore_command did not finish within {START_RESTORE_TIMEOUT_S:g} s, which can delay a failover"
+            return [_fault("slow_archive", f"{sentence}. Check this host's access to the WAL archive")]
         if facts.in_recovery or latest == facts.timeline or self._facts is None or self._facts.timeline != facts.timeline:
             return []
         sentence = (

@@ -162,6 +162,8 @@ class RedisAdapter:
             self._config_files = edits.files
             problem = "" if edits.is_unknown and has_old_binary else edits.problem  # it is restarted in any case
             inventory = replace(inventory, pending_restart=edits.pending, edits_problem=problem)
+            if self._instance.min_replicas is not None:
+                inventory = replace(inventory, min_replicas=self._instance.min_replicas)
         self._inventory = None if inventory is None else replace(inventory, switchover_warning=warning, has_old_binary=has_old_binary)
         await self._certificates.reload_if_changed()
         return self._inventory

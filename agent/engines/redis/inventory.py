@@ -28,6 +28,8 @@ COMPARED = (
     *("maxmemory", "maxmemory-policy", "maxclients", "databases", "timeout", "proto-max-bulk-len", "notify-keyspace-events"),
     *("appendonly", "appendfsync", "save", "stop-writes-on-bgsave-error", "repl-backlog-size"),
 )
+MIN_REPLICAS = "min-replicas-to-write"
+"""It is not compared, because a promotion may set it."""
 TIMEOUT_S = 5.0
 MAX_USERS = 100
 MAX_PASSWORDS = 4
@@ -44,14 +46,16 @@ async def read_inventory(address: Address, peer_key_file: Path | None) -> Invent
             inventory = Inventory(redis=await read_access(session, await _read_key(peer_key_file)))
             try:
                 inventory = _with_info(inventory, str(await session.execute("INFO")))
-                reply = await session.execute("CONFIG", "GET", *COMPARED)
+                reply = await session.execute("CONFIG", "GET", *COMPARED, MIN_REPLICAS)
             except RedisRefused:
                 return inventory
     except (ActionError, TimeoutError):
         return None
     if not isinstance(reply, list):
         return inventory
-    return with_settings(inventory, {str(name): str(value) or '""' for name, value in zip(reply[::2], reply[1::2], strict=False)})
+    settings = {str(name): str(value) or '""' for name, value in zip(reply[::2], reply[1::2], strict=False)}
+    inventory = replace(inventory, min_replicas=int(settings.pop(MIN_REPLICAS, 0)))
+    return with_settings(inventory, settings)
 
 
 def _with_info(inventory: Inventory, info: str) -> Inventory:

@@ -6,8 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from agent.decision.findings import Finding
+from agent.decision.findings import Finding, Source, fault
 from agent.decision.preconditions import ClientReport, PreconditionReport
+from agent.decision.view import Inventory
 from agent.reporting.client_access import client_problem
 from agent.reporting.group_status import build_group_status
 from agent.reporting.readiness import readiness_of, with_client_route
@@ -22,11 +23,11 @@ BROKEN = replace(REJECTED, is_route_broken=True)
 TESTED = PreconditionReport(tested_wall_s=WALL_S - 5)
 
 
-def status_with(*reports: PreconditionReport | None) -> GroupStatus:
+def status_with(*reports: PreconditionReport | None, **standby: object) -> GroupStatus:
     """The reports are those of the leader, the standby and the witness."""
     view = leading_view()
     members = {entry.name: replace(entry, preconditions=report) for entry, report in zip(view.members.values(), reports, strict=True)}
-    view = replace(view, members=members)
+    view = replace(view, members=members | {"pg2": replace(members["pg2"], **standby)})
     group = replace(build_group_status(view, "", "", "", (), NOW), heirs=("pg2",), writes=WritesStatus(taken=True, node="pg1", for_s=1))
     group = with_verdict(with_client_route(group, view, NOW), "pg1")
     return replace(group, readiness=readiness_of(group, view, WALL_S))
@@ -50,6 +51,19 @@ def test_health_and_a_switchover_wait_for_the_client(clients: tuple[ClientReport
     assert group.verdict is not None
     assert group.client_reaches_primary is expected
     assert (group.verdict.level, bool(client_problem(group))) == ((Level.UNKNOWN, True) if expected is False else (Level.GOOD, False))
+
+
+@pytest.mark.parametrize(
+    ("standby", "is_ready"),
+    [
+        ({"inventory": Inventory(min_replicas=0)}, True),
+        ({"inventory": Inventory(min_replicas=1)}, False),
+        ({"findings": (fault(Source.SERVER, "slow_archive", "it hangs"),)}, False),
+    ],
+)
+def test_failover_is_not_ready_if_the_candidate_would_not_serve_at_once(standby: dict[str, object], is_ready: bool) -> None:
+    """The group has no third member that could replicate from the candidate."""
+    assert status_with(TESTED, TESTED, TESTED, **standby).readiness.is_ready is is_ready
 
 
 def test_accepted_route_is_not_awaited() -> None:

@@ -24,6 +24,10 @@ chown --reference "$DATA" db.key db.crt
 printf '%s\\n' "ssl = on" "ssl_key_file = '$LAB/db.key'" "ssl_cert_file = '$LAB/db.crt'" >> "$CONF"
 sed -i "s|CA_FILE|$LAB/db.crt|" "$QUORATE_CONFIG"
 """
+DECLARE_PATHS = """
+echo "preconditions: {accept: [{name: same_settings, subject: archive_command, why: own path}]}" >> "$QUORATE_CONFIG"
+"""
+"""The hosts share one file system, so each has its own path to pgbackrest.conf."""
 HOSTS = ("leader", "leader", "h2", "h3", "all")
 RECORD_PRIMARY = 'sql "SELECT pg_postmaster_start_time()" > $LAB/started; quorate backup setup main'
 CHECK_PRIMARY = 'prints "$(< $LAB/started)" sql "SELECT pg_postmaster_start_time()"; prints 1 status epoch; no_precondition_has_failed'
@@ -85,7 +89,7 @@ def generate(duration_s: float, seed: int) -> Scenario:
     tree = {
         "busy": {},
         "backups": True,
-        "before": [{"host": host, "shell": SERVE_TLS} for host in ("h1", "h2", "h3")],
+        "before": [{"host": host, "shell": SERVE_TLS + DECLARE_PATHS} for host in ("h1", "h2", "h3")],
         "start": {"leader": "h1"},
         "group": {"durability": "sync", "follows_leader": {"vip": f"{VIP}/24", "dns": "bind"}, "client": CLIENT},
         "steps": steps,

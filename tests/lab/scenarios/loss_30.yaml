@@ -8,3 +8,6 @@ steps:
   - {at: 16s, fault: heal}
 until: 20s
 expect: {acknowledged_lost_max: 0, writable_overlap_s_max: 0, all_streaming: true}
+downtime_differs:
+  shorter: The client's own packets are lost, and its timeouts are shorter than those of any probe.
+  longer: A voter may see no answer while the client's packets get through.

@@ -54,7 +54,7 @@ async def test_cancelled_program_has_ended_when_the_cancellation_returns(tmp_pat
     await asyncio.sleep(0)
     eventually(lambda: pid_file.exists() and pid_file.read_text().strip())  # blocks the loop
     if not is_starting:
-        await asyncio.sleep(0.1)
+        await holds_async(lambda: not task.done(), 0.1, "the program runs")
     task.cancel()
     with pytest.raises(asyncio.CancelledError):
         await task

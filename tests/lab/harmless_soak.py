@@ -94,6 +94,7 @@ def generate(duration_s: float, seed: int) -> Scenario:
         "group": {"durability": "sync", "follows_leader": {"vip": f"{VIP}/24", "dns": "bind"}, "client": CLIENT},
         "steps": steps,
         "until": "whole",
+        "downtime_differs": {"shorter": "A stall of up to 3 s can end before a probe or a commit counts as blocked."},
         "expect": {"leader_changes": 0, "acknowledged_lost_max": 0, "writable_overlap_s_max": 0},
     }
     return parse(yaml.safe_dump(tree), "the harmless soak")

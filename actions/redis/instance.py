@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 import ssl
 from dataclasses import dataclass
 from pathlib import Path
@@ -53,10 +52,3 @@ class RedisInstance(Instance):
     min_replicas_max_lag_s: int = 10
     """The maximum age of those replies. A replica replies once a second."""
     promote_timeout_s: float = 5.0
-    patience_s: float = math.inf
-    """How long the voters tolerate an unresponsive primary."""
-
-    @property
-    def handover_timeout_s(self) -> float:
-        """The time for the primary's shutdown in a switchover. Redis does not respond while it saves, so a longer one causes a failover."""
-        return min(self.stop_timeout_s, self.patience_s)

@@ -1,9 +1,8 @@
 """Start, stop and fence one Redis instance. A start is always read-only (sealed); nothing here can start a writable server.
 
-A clean stop of a primary blocks writes and waits until its replicas have caught up. Redis then saves as configured, unless that would take
-too long. If no replica has the data, it always saves, and keeps running if it cannot. A stop that takes too long is forced, but never if
-this is the only copy: the server then exits when it has saved. A stop for a switchover fails unless the successor catches up. Fencing is
-SIGKILL alone.
+A clean stop of a primary blocks writes and waits until its replicas have caught up. Redis then saves as configured. If no replica has the
+data, it always saves, and keeps running if it cannot. A stop that takes too long is forced, but never if this is the only copy: the server
+then exits when it has saved. Fencing is SIGKILL alone.
 """
 
 from __future__ import annotations
@@ -14,14 +13,14 @@ import os
 import re
 import signal
 import subprocess
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
 from pathlib import Path
-from typing import NamedTuple
 
 from actions.base import ActionError, ActionTimeout, Guard
 from actions.instance_process import POLL_S, Process, last_lines, signal_process
 from actions.redis import files
 from actions.redis.action import RedisAction
+from actions.redis.catch_up import CATCH_UP_TIMEOUT_S, pause_and_catch_up
 from actions.redis.instance import Address, RedisInstance
 from actions.redis.process import find_server, processes_of
 from actions.redis.replication import read_published_timeline
@@ -29,15 +28,9 @@ from actions.redis.session import RedisRefused, RedisSession, connected
 from agent.toolkit.files import open_descriptor
 from agent.toolkit.polling import Polling
 from agent.toolkit.system.program import Credentials, credentials_of_user
-from agent.toolkit.text import size_text
 from agent.toolkit.threads import in_thread
 
 KILL_BUDGET_S = 5.0
-CATCH_UP_TIMEOUT_S = 1.5
-"""How long a stop waits for the other members to receive the last writes."""
-OFFSET_POLL_S = 0.02
-"""The interval between two polls of a member's offset."""
-PAUSE_MS = 60_000
 _LOG_PREFIX = re.compile(r"^\d+:\w \d+ \w+ \d+ [\d:.]+ [-.*#] ")
 """The prefix of each line in the Redis log."""
 
@@ -150,31 +143,16 @@ def _last_line(path: Path) -> str:
 # ------------------------------------------------------------------ stopping
 
 
-class Successor(NamedTuple):
-    """The target of a switchover."""
-
-    name: str
-    address: Address
-
-
-class SuccessorBehind(ActionError):
-    """The target of a switchover lacks some writes, so the primary was not stopped and accepts writes again."""
-
-
 class Stop(RedisAction[int | None]):
     """Shut the server down and return its final offset after a clean stop. No process is left afterwards, or ActionError explains why.
 
-    With `must_save`, its data is treated as the only copy. With `successor`, a primary stops only if that member has every write.
+    With `must_save`, its data is treated as the only copy.
     """
 
-    def __init__(
-        self, instance: RedisInstance, members: Collection[Address] = (), *, must_save: bool = False, successor: Successor | None = None
-    ) -> None:
+    def __init__(self, instance: RedisInstance, members: Collection[Address] = (), *, must_save: bool = False) -> None:
         super().__init__(instance)
-        self._successor = successor
         self._must_save = must_save
         self._members = members
-        self._kill_after_s = instance.stop_timeout_s if successor is None else instance.handover_timeout_s
         self.timeout_s = (
             CATCH_UP_TIMEOUT_S + 2 * instance.query_timeout_s + max(instance.start_timeout_s, instance.stop_timeout_s) + KILL_BUDGET_S
         )
@@ -185,7 +163,7 @@ class Stop(RedisAction[int | None]):
         if server is not None:
             offset, is_replicated = await self._prepare_shutdown()
             is_replicated = is_replicated and not self._must_save
-            limit_s = self._kill_after_s if is_replicated else max(self.instance.start_timeout_s, self.instance.stop_timeout_s)
+            limit_s = max(self.instance.stop_timeout_s, 0 if is_replicated else self.instance.start_timeout_s)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(limit_s):
                     if is_replicated:
@@ -207,9 +185,7 @@ class Stop(RedisAction[int | None]):
         """Shut down immediately. Without NOW, Redis would wait again for the unresponsive replicas."""
         try:
             async with connected(self.instance.local) as session:
-                info = await session.info()
-                is_slow = info["role"] == "master" and is_save_too_slow(info, self._kill_after_s)
-                await session.execute("SHUTDOWN", *(["NOSAVE"] if is_slow else []), "NOW")
+                await session.execute("SHUTDOWN", "NOW")
         except ActionError:  # it has exited and closed the connection, or it accepts no connections
             signal_process(server, signal.SIGTERM)
 
@@ -220,7 +196,7 @@ class Stop(RedisAction[int | None]):
         """
         async with connected(self.instance.local) as session:
             try:
-                await session.execute("SHUTDOWN", "SAVE")
+                await session.execute("SHUTDOWN", "SAVE", "NOW")
             except RedisRefused as error:
                 await session.execute("CLIENT", "UNPAUSE")
                 raise ActionError(f"Redis was not stopped: it cannot save its data, and no replica has all of it ({error})") from None
@@ -242,8 +218,6 @@ class Stop(RedisAction[int | None]):
                 except BaseException:
                     session.send(("CLIENT", "UNPAUSE"))
                     raise
-        except SuccessorBehind:
-            raise
         except (ActionError, TimeoutError, KeyError, ValueError) as error:
             reason = str(error) or "timed out"
             raise ActionError(
@@ -251,60 +225,10 @@ class Stop(RedisAction[int | None]):
             ) from None
 
     async def _pause_writes(self, session: RedisSession) -> tuple[int, bool]:
+        # A primary that predates the group is saved, because the bootstrap may start from the data on its disk.
         is_managed = await read_published_timeline(session) is not None
-        await session.execute("CLIENT", "PAUSE", PAUSE_MS, "WRITE")
-        info = await session.info()
-        offset = int(info["master_repl_offset"])
-        awaited_members = self._members if is_managed or self._successor is not None else ()
-        offsets = await _wait_for_members(awaited_members, info["master_replid"], offset)
-        if self._successor is not None:
-            _require_every_write(self._successor, offsets, offset)
-        if not is_managed:
-            return offset, False  # it predates the group's bootstrap, which may start from the data on its disk
+        offset, offsets = await pause_and_catch_up(session, self._members if is_managed else ())
         return offset, bool(offsets) and min(offsets.values()) >= offset  # any live member may be promoted
-
-
-def _require_every_write(successor: Successor, offsets: Mapping[Address, int], offset: int) -> None:
-    reached = offsets.get(successor.address)
-    if reached is None:
-        raise SuccessorBehind(f"{successor.name} may lack writes: its Redis does not respond to this node, or does not replicate from it")
-    if reached < offset:
-        raise SuccessorBehind(
-            f"{successor.name} did not receive the last {size_text(offset - reached)} of writes within {CATCH_UP_TIMEOUT_S:g} s"
-        )
-
-
-def is_save_too_slow(info: Mapping[str, str], limit_s: float) -> bool:
-    """Return whether the server would be killed while it saves at shutdown, judging by its last or current background save."""
-    save_s = max(int(info["rdb_last_bgsave_time_sec"]), int(info["rdb_current_bgsave_time_sec"]))
-    return save_s + 1 >= limit_s
-
-
-async def _wait_for_members(members: Collection[Address], replication_id: str, offset: int) -> dict[Address, int]:
-    """Wait until the members have reached `offset`, and return the offsets of those that respond and have the same stream.
-
-    Each member is queried directly, because other replicas, such as a manual copy or a backup, are never promoted, whatever their address.
-    An unresponsive member is awaited for at most CATCH_UP_TIMEOUT_S.
-    """
-    offsets: dict[Address, int] = {}
-
-    async def poll_member(member: Address) -> None:
-        try:
-            async for _ in Polling(None, OFFSET_POLL_S):
-                async with connected(member) as session:
-                    info = await session.info()
-                if info["master_replid"] != replication_id:
-                    return
-                offsets[member] = int(info["master_repl_offset"])
-                if offsets[member] >= offset:
-                    return
-        except (ActionError, KeyError, ValueError):  # it is down, or rejects the connection
-            offsets.pop(member, None)
-
-    with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(CATCH_UP_TIMEOUT_S):
-            await asyncio.gather(*map(poll_member, members))
-    return offsets
 
 
 class Fence(RedisAction[None]):

@@ -1,12 +1,12 @@
-"""A short-lived Redis connection for actions. Its failures are ActionErrors without passwords. The caller enforces the deadline."""
+"""A Redis connection for actions. Its failures are ActionErrors without passwords. The caller enforces the deadline."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 
-from actions.base import ActionError
+from actions.base import ActionError, ActionTimeout
 from actions.redis.instance import Address
 from agent.toolkit.clients.redis_client import ErrorReply, InvalidReply, RedisClient, info_fields
 from agent.toolkit.clients.relay import ReplyTooLarge
@@ -57,6 +57,48 @@ async def connected(address: Address) -> AsyncIterator[RedisSession]:
         if address.login.password is not None:
             await session.execute("AUTH", address.login.user, address.login.password)
         yield session
+
+
+class SpareSession:
+    """A connection that stays open, so that clients that have exhausted `maxclients` cannot prevent a switchover."""
+
+    def __init__(self, address: Address) -> None:
+        self._address = address
+        self._session: RedisSession | None = None
+        self._stack = AsyncExitStack()
+        self._lock = asyncio.Lock()
+
+    @asynccontextmanager
+    async def lent(self, timeout_s: float) -> AsyncIterator[RedisSession]:
+        """Lend the connection, or a new one if it was closed. Raises ActionError if none has responded within the timeout."""
+        async with self._lock:
+            try:
+                yield await self._responding(timeout_s)
+            except BaseException:
+                await self.close()
+                raise
+
+    async def keep_open(self, timeout_s: float) -> None:
+        with suppress(ActionError):
+            async with self.lent(timeout_s):
+                pass
+
+    async def _responding(self, timeout_s: float) -> RedisSession:
+        try:
+            async with asyncio.timeout(timeout_s):
+                with suppress(ActionError):
+                    if self._session is not None and await self._session.info():
+                        return self._session
+                await self.close()
+                self._session = await self._stack.enter_async_context(connected(self._address))
+                await self._session.info()
+                return self._session
+        except TimeoutError:
+            raise ActionTimeout(f"{self._address} did not respond within {timeout_s:g} s") from None
+
+    async def close(self) -> None:
+        self._session = None
+        await self._stack.aclose()
 
 
 async def _open(address: Address) -> Streams:

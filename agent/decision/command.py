@@ -163,7 +163,7 @@ class StopService(Command, resource=Resource.SERVICE):
 
     With `immediate`, it stops serving at once, even if it could keep serving while it writes dirty data. With `saves_data`, it writes its
     data set even if persistence is off. With `pauses_clients`, the proxies that can do so hold their clients until there is a new primary.
-    With `successor`, the command fails and the service keeps running unless that member has received every write.
+    With `successor`, the primary is demoted to a standby instead. That fails unless this member has received every write.
     """
 
     cause: str

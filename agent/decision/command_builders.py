@@ -168,14 +168,9 @@ def stop(cause: str, *, immediate: bool = False, successor: str = "") -> Callabl
     return build
 
 
-def stop_for_switchover(ctx: Context) -> tuple[Command, ...]:
-    """Build the command that stops the primary for a switchover.
-
-    A service whose data may not survive a restart cannot take the lease back, so it stops only if the target has every write.
-    """
-    may_lose_data = ctx.engine.has_data and not ctx.engine.survives_a_crash
-    successor = safeguards.switchover_target(ctx) if may_lose_data else None
-    return stop("switchover", successor=successor or "")(ctx)
+def hand_over(ctx: Context, cause: str) -> tuple[Command, ...]:
+    """Build the command for a planned step-down, which demotes the primary if the engine allows that."""
+    return stop(cause, successor=safeguards.demotion_successor(ctx, cause))(ctx)
 
 
 def promote(ctx: Context) -> tuple[Command, ...]:

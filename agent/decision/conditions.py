@@ -366,7 +366,7 @@ def must_fence_failed_promotion(ctx: Context) -> bool:
 
     The service is fenced so that the lease can be released. Otherwise this leader would block the group.
     """
-    if not ctx.has_valid_lease or ctx.record is None or is_paused(ctx):
+    if not ctx.has_valid_lease or ctx.record is None or is_paused(ctx) or safeguards.release_cause(ctx):
         return False
     if ctx.state is ServiceState.STANDBY and safeguards.inability_cause(ctx):
         return not is_renewal_late(ctx)  # otherwise the lease could not be released

@@ -21,7 +21,7 @@ from agent.decision.once import once
 from agent.decision.operator.order import Divergence, OpenOrder
 from agent.decision.replication import acknowledged, divergence, durability
 from agent.decision.replication.durability import SyncPlan, SyncWait
-from agent.decision.view import Intent, IntentKind, MemberView, ServiceState, View
+from agent.decision.view import Intent, IntentKind, MemberView, Replica, ServiceState, View
 from agent.toolkit.instant import Instant, has_passed, observer_elapsed_s
 
 UNREACHABLE_AFTER_PERIODS = 3
@@ -41,6 +41,7 @@ MEMORY_INDEPENDENT_PROPERTIES = frozenset(
         "data_loss",
         "deadline",
         "debts_to_confirm",
+        "demoted_for",
         "diverged",
         "down_votes",
         "forecast_ranking",
@@ -223,6 +224,21 @@ class Context:
         outcome = self.view.outcomes.get("FenceService")
         since = self.view.service.since
         return outcome is not None and outcome.ok and since is not None and observer_elapsed_s(since, outcome.ended_at) >= 0
+
+    @once
+    def demoted_for(self) -> str:
+        """Return the successor for which this leader has demoted its primary in this epoch, or an empty string.
+
+        The service must have been a standby ever since, and no promotion may have been attempted, because that could still complete.
+        """
+        stop = self.view.outcomes.get(StopService.stored_as)
+        since = self.view.service.since
+        if stop is None or since is None or self.held_lease is None or self.state is not ServiceState.STANDBY or self.may_be_writable:
+            return ""
+        promotion = self.view.outcomes.get(PromoteService.stored_as)
+        has_changed = any(observer_elapsed_s(at, stop.ended_at) < 0 for at in (since, *([promotion.ended_at] if promotion else [])))
+        is_demoted = stop.ok and stop.command.epoch == self.held_lease.epoch and not has_changed
+        return cast("StopService", stop.command).successor if is_demoted else ""
 
     def is_fence_required(self, layer: FenceLayer) -> bool:
         return layer in self.group.required_fences
@@ -604,6 +620,8 @@ class Context:
         """Return the ranking of the members that could take over if the leader released the lease now."""
         assert self.record is not None
         replicas = self.view.service.replicas if self.held_lease is not None else ()
+        if self.demoted_for and (position := self.view.service.position) is not None:  # its heartbeat does not show that yet
+            replicas = (Replica(self.demoted_for, streaming=True, flushed_lsn=position.lsn, is_sync=False),)
         record = self.record_for_release(self.record)
         earlier_lsn = recent_positions.earlier_lsn(self.memory.leader_lsns, self.group.renew_s, self.now)
         return candidate.forecast_ranking(self.group, record, self.members_before_fence, replicas, self.engine, self.now, earlier_lsn)

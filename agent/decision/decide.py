@@ -129,7 +129,7 @@ def _asynchronous_primary_lsn(ctx: Context) -> int | None:
 
 def _is_not_streaming(ctx: Context) -> bool:
     service = ctx.view.service
-    return service.state is ServiceState.STANDBY and service.upstream is not None and not service.receiving
+    return service.state is ServiceState.STANDBY and service.upstream is not None and not (service.receiving or service.is_copying)
 
 
 def _sync_missing_since(ctx: Context) -> Instant | None:

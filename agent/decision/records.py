@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agent.decision.command import BootstrapGroup, PromoteService, RenewLease, SetSyncNames, UnsealService, VacateLease
+from agent.decision.command import BootstrapGroup, PromoteService, RenewLease, SetSyncNames, StopService, UnsealService, VacateLease
 from agent.decision.context import Context
 from agent.decision.election import candidate, cooldown, quorum
 from agent.decision.election.quorum import is_fresh
@@ -12,7 +12,7 @@ from agent.decision.group import Durability, FenceLayer
 from agent.decision.lease import MAX_FORCED_EPOCHS, RESERVED_LSN, Acknowledged, Debt, LeaseRecord, LeaseState, Position, Promotion
 from agent.decision.operator import handover_loss
 from agent.decision.replication import acknowledged, durability
-from agent.decision.safeguards import must_yield_to_votes, reserved_timeline, resume_refusal, should_pause, switchover_target
+from agent.decision.safeguards import must_yield_to_votes, release_cause, reserved_timeline, resume_refusal, should_pause, switchover_target
 from agent.decision.view import IntentKind, ServiceState
 
 MAX_PROMOTIONS = 32
@@ -378,7 +378,8 @@ def _promotions(ctx: Context, record: LeaseRecord) -> tuple[Promotion, ...]:
     """
     service = ctx.view.service
     is_ready = service.state is ServiceState.STANDBY and not service.receiving and service.upstream is None
-    if is_ready and reserved_timeline(ctx) is None and not ctx.in_flight(PromoteService):
+    is_stepping_down = ctx.in_flight(StopService) or bool(release_cause(ctx))
+    if is_ready and reserved_timeline(ctx) is None and not ctx.in_flight(PromoteService) and not is_stepping_down:
         return _with_reservation(ctx, record.epoch, _with_known_forks(ctx, record.promotions))
     if service.state is not ServiceState.PRIMARY or service.position is None or not service.history:
         return record.promotions

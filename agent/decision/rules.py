@@ -111,7 +111,7 @@ TABLE: tuple[Rule, ...] = (
     ),
     _lease(
         "release-lease",
-        "The local service is fenced, and another member is eligible or this one cannot serve. Release the lease.",
+        "The local service is fenced or demoted, and another member is eligible or this one cannot serve. Release the lease.",
         vips.can_release_lease,
         command_builders.release_lease,
     ),
@@ -211,9 +211,9 @@ TABLE: tuple[Rule, ...] = (
     ),
     _service(
         "shut-down",
-        "The host or the watchdog is about to stop. Stop the service cleanly; a leader then releases the lease as in a switchover.",
+        "The host or the watchdog is about to stop. A leader hands over as in a switchover. Stop the service cleanly.",
         shutdown.must_stop,
-        command_builders.stop("shutdown"),
+        lambda ctx: command_builders.hand_over(ctx, "shutdown"),
     ),
     _service(
         "prepare-recovery",
@@ -241,15 +241,15 @@ TABLE: tuple[Rule, ...] = (
     ),
     _service(
         "switch-over",
-        "A switchover was requested and the target is ready. Stop the primary cleanly.",
+        "A switchover was requested and the target is ready. Stop the primary cleanly, or demote a Redis.",
         conditions.must_switch_over,
-        command_builders.stop_for_switchover,
+        lambda ctx: command_builders.hand_over(ctx, safeguards.CAUSE_SWITCHOVER),
     ),
     _service(
         "step-down-for-better-member",
-        "This member is unhealthy or its VIP has no link, or an eligible member has a higher priority. Stop the primary cleanly.",
+        "This member is unhealthy or its VIP has no link, or an eligible member has a higher priority. Stop or demote the primary.",
         conditions.must_step_down_for_better_member,
-        lambda ctx: command_builders.stop(safeguards.step_down_cause(ctx))(ctx),
+        lambda ctx: command_builders.hand_over(ctx, safeguards.step_down_cause(ctx)),
     ),
     _service(
         "fence-crashed",

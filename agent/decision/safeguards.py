@@ -39,6 +39,7 @@ def promotion_blockers(ctx: Context) -> tuple[str, ...]:
     reasons = [
         (not ctx.has_valid_lease, "the lease has expired"),
         (held_lease.confirmed_sent_at is None, "the lease was adopted after a restart and not yet renewed"),
+        (bool(release_cause(ctx)), "the service was demoted, and the lease is about to be released"),
         (held_lease.is_releasing, "a release of the lease was sent and may still commit"),
         (held_lease.record.state is not LeaseState.HELD, "the lease was released"),
         (ctx.is_coordinator_restored, "the coordinator's data went back in time"),
@@ -174,10 +175,30 @@ def switchover_target(ctx: Context) -> str | None:
         targets = tuple(name for name in ctx.forecast_ranking.order if intent.node in (None, name))
     if not targets and ctx.is_shutting_down and has_begun:
         targets = ctx.forecast_ranking.order
+    if (stop := completed_stop(ctx)) is not None and stop.successor in targets:
+        return stop.successor
     ready = [name for name in targets if ctx.is_ready_successor(name)]
     if ready:
         return ready[0]
     return targets[0] if targets and has_begun else None
+
+
+def demotion_successor(ctx: Context, cause: str) -> str:
+    """Return the member that must have every write before this primary is demoted, or an empty string if it is to be stopped instead.
+
+    Only a service whose data may not survive a restart is demoted. Unlike a switchover, other step-downs cannot be refused, so a stop that
+    saves the data follows a failed attempt.
+    """
+    can_demote = ctx.engine.has_data and not ctx.engine.survives_a_crash and ctx.state is ServiceState.PRIMARY
+    if not can_demote or ctx.held_lease is None or ctx.record is None or ctx.record.paused:
+        return ""
+    if cause == CAUSE_SWITCHOVER:
+        return switchover_target(ctx) or ""
+    last = ctx.view.outcomes.get(StopService.stored_as)
+    if last is not None and not last.ok and (last.command.epoch, cast("StopService", last.command).cause) == (ctx.held_lease.epoch, cause):
+        return ""
+    members = (ctx.view.members[name] for name in ctx.forecast_ranking.order)
+    return next((member.name for member in members if member.receiving and not member.is_shutting_down), "")
 
 
 def switchover_failure(ctx: Context) -> str:
@@ -195,16 +216,11 @@ def switchover_failure(ctx: Context) -> str:
 def release_cause(ctx: Context) -> str:
     """Return why this leader should release the lease, or an empty string if it should keep it.
 
-    The lease is released only after the service is proven fenced, because the next leader promotes without waiting. It is released only if
-    another member is eligible, or if this one cannot serve at all.
+    The lease is released only after the service is proven fenced or demoted, because the next leader promotes without waiting. It is
+    released only if another member is eligible, or if this one cannot serve at all.
     """
-    if (
-        ctx.held_lease is None
-        or ctx.record is None
-        or ctx.record.paused
-        or ctx.state is not ServiceState.DOWN
-        or not ctx.is_fenced_since_crash
-    ):
+    is_fenced = ctx.state is ServiceState.DOWN and ctx.is_fenced_since_crash
+    if ctx.held_lease is None or ctx.record is None or ctx.record.paused or not (is_fenced or ctx.demoted_for):
         return ""
     if ctx.held_lease.record.paused or any(attempt.record.paused for attempt in ctx.held_lease.attempts):
         return ""  # The pause is newer than the last read. A lease released in a pause would have no leader left to resume it.
@@ -218,15 +234,15 @@ def release_cause(ctx: Context) -> str:
         return "" if would_leave_the_site(ctx) else CAUSE_EXPIRED
     if must_yield_to_votes(ctx):
         return "a quorum of voters reported the service as down"
-    fence = cast("FenceService", ctx.view.outcomes[FenceService.stored_as].command)
-    if fence.releases_lease and fence.epoch == ctx.held_lease.epoch:
+    fence = cast("FenceService", ctx.view.outcomes[FenceService.stored_as].command) if is_fenced else None
+    if fence is not None and fence.releases_lease and fence.epoch == ctx.held_lease.epoch:
         return f"{CAUSE_KILLED} because {fence.cause}"
     return step_down_cause(ctx) or promotion_failure_cause(ctx) or (_downtime_cause(ctx) if fails_over_on_crash(ctx) else "")
 
 
 def _downtime_cause(ctx: Context) -> str:
     stop = completed_stop(ctx)
-    return exit_cause(ctx) if stop is None else f"its service was stopped ({stop.cause})"
+    return exit_cause(ctx) if stop is None else f"its service was {'demoted' if ctx.demoted_for else 'stopped'} ({stop.cause})"
 
 
 def exit_cause(ctx: Context) -> str:
@@ -238,7 +254,7 @@ def exit_cause(ctx: Context) -> str:
 
 
 def completed_stop(ctx: Context) -> StopService | None:
-    """Return the command with which this agent stopped the service that is now down, or None if it went down by itself."""
+    """Return the command with which this agent stopped or demoted the service, or None if it came into its present state otherwise."""
     last_stop = ctx.view.outcomes.get(StopService.stored_as)
     since = ctx.view.service.since
     if last_stop is None or not last_stop.ok or since is None or observer_elapsed_s(since, last_stop.ended_at) < 0:

@@ -1,8 +1,8 @@
 """Takes a node out of its group before its host shuts down. Pure.
 
-The leader waits briefly for a standby that can take over, stops its service cleanly and releases the lease as in a switchover. Without
-such a standby it keeps the lease, which then expires. A synchronous standby first lets the leader stop waiting for it. From the start of
-the shutdown, the node takes no lease and starts nothing.
+The leader waits briefly for a standby that can take over, stops or demotes its service and releases the lease as in a switchover.
+Without such a standby it keeps the lease, which then expires. A synchronous standby first lets the leader stop waiting for it. From the
+start of the shutdown, the node takes no lease and starts nothing.
 """
 
 from __future__ import annotations
@@ -29,6 +29,8 @@ def must_stop(ctx: Context) -> bool:
     """Return whether to stop the local service now."""
     if not ctx.is_shutting_down or not _is_running(ctx) or not ctx.may_try(StopService):
         return False
+    if ctx.has_valid_lease and safeguards.release_cause(ctx):
+        return False  # a demoted Redis saves after the release, so that no client waits for it
     return not _waits_for_a_candidate(ctx) and not _waits_to_leave_the_sync_set(ctx)
 
 

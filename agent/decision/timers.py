@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from math import ceil
 
-from agent.decision.command import FenceRemotely, FenceService
+from agent.decision.command import FenceRemotely, FenceService, StopService
 from agent.decision.conditions import (
     FOLLOW_RETRY_S,
     NOT_STREAMING_GRACE_S,
@@ -179,7 +179,7 @@ def _service_limits(ctx: Context) -> list[TimeLimit]:
 
 
 def _vip_limits(ctx: Context) -> list[TimeLimit]:
-    last_fence = ctx.view.outcomes.get(FenceService.stored_as)
+    last_fence = ctx.view.outcomes.get((StopService if ctx.demoted_for else FenceService).stored_as)
     limits: list[TimeLimit] = [(None if last_fence is None else last_fence.ended_at, ctx.group.terms.fence_budget_s)]
     for vip in ctx.view.vips:
         limits += [(vip.probed_at, PROBE_FRESH_S), (vip.probed_at, PROBE_INTERVAL_S), (vip.probed_at, CONFLICT_RETRY_S)]

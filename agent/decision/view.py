@@ -142,7 +142,7 @@ class RuleTraits:
 
 @dataclass(frozen=True, slots=True)
 class Inventory:
-    """Server objects and settings that replication does not copy, for comparing members. Reported only; no rule reads it."""
+    """Server objects and settings that replication does not copy, for comparing members. Rules read only `data_format`."""
 
     logical_slots: tuple[str, ...] = ()
     physical_slots: tuple[str, ...] = ()
@@ -157,7 +157,7 @@ class Inventory:
     """Those settings, by name. In a heartbeat, None if there are too many, or if no member reports a different digest."""
     redis: RedisAccess | None = None
     switchover_warning: str = ""
-    """On a primary, why a switchover would be followed by a long resynchronisation, or empty."""
+    """From an agent up to 0.4.0, which restarts its primary in a switchover: why a long resynchronisation would follow, or empty."""
     lowered_settings: tuple[str, ...] = ()
     """Those of `pending_restart` that are lowered, and may not be lower on a standby than on its primary."""
     has_old_binary: bool = False
@@ -285,6 +285,8 @@ class ServiceView:
     rebuild: RebuildProgress | None = None
     is_stopping: bool = False
     """Whether a service in the state STARTING is in fact shutting down. Reported only; no rule reads it."""
+    is_copying: bool = False
+    """Whether a Redis replica is waiting for or receiving a full synchronisation. It is not `receiving` until that is loaded."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -532,6 +534,8 @@ class MemberView:
     """Whether its agent understands a `history` that is only the recent part (replication/recent_history.py)."""
     is_stopping: bool = False
     """As in ServiceView. It is not a state of its own, because older agents could not read that."""
+    is_copying: bool = False
+    """As in ServiceView. Agents up to 0.4.0 report it as `receiving`."""
 
 
 PUBLISHED_SERVICE_FIELDS = tuple(name for name in ServiceView.__slots__ if name in MemberView.__slots__)

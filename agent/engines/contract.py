@@ -104,10 +104,13 @@ class SupportsSavingStop(Protocol):
 
 @runtime_checkable
 class SupportsHandover(Protocol):
-    """Optional: a service that can block writes before it stops, and accept them again."""
+    """Optional: a primary that can block writes, and become a standby without a restart."""
 
-    async def hand_over(self, successor: str, guard: Guard) -> Position | None:
-        """Stop the primary once `successor` has every write. If it does not catch up, the primary keeps running and this fails."""
+    async def hand_over(self, successor: str, withdraw: Callable[[], Awaitable[None]], guard: Guard) -> Position | None:
+        """Once `successor` has every write, call `withdraw` and demote the primary. It is killed if its new role cannot be verified.
+
+        If the successor does not catch up, the primary accepts writes again, and this fails.
+        """
         ...
 
 

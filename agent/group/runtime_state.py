@@ -317,7 +317,7 @@ class GroupRuntimeState:
     def apply_service_poll(self, observed: ServiceView, now: Instant) -> bool:
         """Apply a poll of the local service. Return whether a change must be published immediately."""
         previous = self.service
-        if observed.state is not ServiceState.STANDBY or observed.receiving:
+        if observed.state is not ServiceState.STANDBY or observed.receiving or observed.is_copying:
             self.stopped_for_epoch = None
         self.is_stranded = self.is_stranded and not observed.receiving
         if observed.state is ServiceState.DOWN:
@@ -539,7 +539,7 @@ class GroupRuntimeState:
         receiving = {
             name
             for name, member in members.items()
-            if member.upstream == self.node and member.receiving and is_fresh(member, self.group.renew_s, now)
+            if member.upstream == self.node and (member.receiving or member.is_copying) and is_fresh(member, self.group.renew_s, now)
         }
         unmatched = receiving - {replica.name for replica in self.service.replicas}
         return self.service.unknown_replicas if len(self.service.unknown_replicas) > len(unmatched) else ()

@@ -90,7 +90,7 @@ class RestartSteps(JobKind[P, R]):
         await self._wait(context, lambda group: is_streaming(group, self.host.node))
 
     async def restart(self, context: JobContext[R]) -> None:
-        if CHANGES_KEY not in context.local:  # or the switchover has already restarted it
+        if CHANGES_KEY not in context.local:  # or they were noted before the switchover
             await self._note_changes(context)
         await self._prepare_restart(context)
         await context.ensure_owner()

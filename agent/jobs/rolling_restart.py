@@ -80,11 +80,7 @@ class RollingRestart(RestartSteps[RollingRestartParameters, RollingRestartResult
             undo = (resume,)
             selected = [*members]
         elif leader in selected:
-            steps += [
-                Step("await_candidate", "wait for a failover candidate", leader, STEP_TIMEOUT_S),
-                Step("switch_over", f"switch over from {leader}, which then restarts as a standby", leader, STEP_TIMEOUT_S),
-                Step("await_start", f"wait until {leader} is a streaming standby", leader, STEP_TIMEOUT_S, wait_s=AGENT_WAIT_S),
-            ]
+            steps += _leader_steps(leader, members[leader], is_demoted=group.engine == "redis")
         steps.append(Step("verify", "verify that no member needs a restart", Placement.ANY, STEP_TIMEOUT_S))
         lines = tuple(step.title for step in steps if step.name in ("restart", "switch_over", "restart_primary"))
         results = RollingRestartResults(restarted=tuple(selected))
@@ -196,6 +192,18 @@ class RollingRestart(RestartSteps[RollingRestartParameters, RollingRestartResult
                 yield f"{name} has not reported its settings"
             elif members[name].needs_restart:
                 yield f"{name} still needs a restart to apply {restart_reason(members[name])}"
+
+
+def _leader_steps(name: str, inventory: Inventory, *, is_demoted: bool) -> tuple[Step, ...]:
+    """A switchover restarts the former primary, unless it only demotes it."""
+    wait = Step("await_candidate", "wait for a failover candidate", name, STEP_TIMEOUT_S)
+    if is_demoted:
+        return wait, Step("switch_over", f"switch over from {name}", name, STEP_TIMEOUT_S), *_standby_steps(name, inventory)
+    return (
+        wait,
+        Step("switch_over", f"switch over from {name}, which then restarts as a standby", name, STEP_TIMEOUT_S),
+        Step("await_start", f"wait until {name} is a streaming standby", name, STEP_TIMEOUT_S, wait_s=AGENT_WAIT_S),
+    )
 
 
 def _standby_steps(name: str, inventory: Inventory) -> tuple[Step, ...]:

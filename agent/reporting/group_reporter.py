@@ -501,14 +501,16 @@ def _acknowledged_by_previous_primary(view: View, record: LeaseRecord) -> Acknow
     """Return the last write position that the previous primary acknowledged to clients, or None if it is unknown.
 
     The data loss of promoting the local standby is measured against it. Redis acknowledges every write at once, so for Redis this is the
-    primary's last known position.
+    primary's last known position, or a later one that another replica has.
     """
     if view.group.engine != "redis":
         return record.acknowledged
     position = view.service.position
     if record.wrote_to is None or position is None or position.timeline != record.wrote_to.timeline or view.service.is_reloaded:
         return None
-    return Acknowledged(record.holder, record.wrote_to.timeline, record.wrote_to.lsn)
+    positions = (record.wrote_to, *(member.position for member in view.members.values()))
+    lsn = max(other.lsn for other in positions if other is not None and other.timeline == position.timeline)
+    return Acknowledged(record.holder, position.timeline, lsn)
 
 
 def _order_loss_bytes(order: Order, measured_bytes: int | None) -> int | None:

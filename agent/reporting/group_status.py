@@ -246,6 +246,8 @@ def _standby_problem(member: MemberView, record: LeaseRecord | None, leader: str
         return ""
     if member.upstream != leader:
         return f"not replicating from {leader}"
+    if member.is_copying:
+        return f"receiving a full synchronisation from {leader}"
     return "" if member.receiving or member.is_delayed else f"not streaming from {leader}"
 
 

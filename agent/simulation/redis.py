@@ -10,6 +10,8 @@ the position next to that file, with a short delay.
 
 from __future__ import annotations
 
+import asyncio
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import NamedTuple
@@ -26,6 +28,7 @@ from agent.toolkit.polling import Polling
 from agent.watchdog.deadline import TargetKind
 
 CATCH_UP_TIMEOUT_S = 1.5
+PAUSE_S = 60.0
 FULL_SYNC_TIMEOUT_S = 6.0
 FULL_SYNC_PROBABILITY = 0.3
 """The probability that a full synchronisation finishes in one step."""
@@ -72,12 +75,12 @@ class RedisServer(Database):
     """Whether the append-only file is damaged, so that it cannot start."""
     received_s: float | None = None
     """When this process last had a link to its primary, in world time."""
-    is_paused: bool = False
-    """Whether the writes of its clients are blocked."""
+    paused_until_s: float = 0.0
+    """The writes of its clients are blocked until then, in world time."""
 
     @property
     def can_write_wal(self) -> bool:
-        return super(RedisServer, self).can_write_wal and not self.is_paused
+        return super(RedisServer, self).can_write_wal and self.host.scheduler.now_s >= self.paused_until_s
 
     @property
     def seems_active(self) -> bool | None:
@@ -137,7 +140,7 @@ class RedisServer(Database):
             super(RedisServer, self).kill()
             self.recorded_role = None
             self.received_s = None
-            self.is_paused = False
+            self.paused_until_s = 0.0
             if self._is_append_only:
                 self._load(DataSet(tuple(self.log), self._new_id(), (0, 0), 0, (), self.origin))
                 self.is_reloaded = True
@@ -185,6 +188,11 @@ class RedisServer(Database):
         self.receiving = False
         self.acknowledged_lsn = self.lsn
         return f"to timeline {timeline}, with {self.lsn - 1} writes"
+
+    def demote(self) -> None:
+        """Become a replica without an upstream, with the same data and replication ID."""
+        self.state = ServiceState.STANDBY
+        self.senders.clear()
 
     def _start_stream(self, timeline: int) -> None:
         self.log = self.log or [0]
@@ -329,17 +337,39 @@ class SimulatedRedisAdapter(SimulatedService):
             self._record_position()
         return self._stopped_at
 
-    async def hand_over(self, successor: str, guard: Guard) -> Position | None:
-        """Block writes, and stop if the successor catches up."""
-        server = self._database
+    async def hand_over(self, successor: str, withdraw: Callable[[], Awaitable[None]], guard: Guard) -> Position | None:
+        """Block writes, and demote the primary if the successor catches up. The pause outlasts an agent that dies, and then expires."""
+        await guard.step("stop")
+        server = self._require_running()
         assert isinstance(server, RedisServer)
-        server.is_paused = server.is_serving
+        if self._host.refuses_to_stop:
+            raise ActionError("it does not stop")
+        server.paused_until_s = self._cluster.now_s + PAUSE_S
         try:
-            if not await Polling(CATCH_UP_TIMEOUT_S, POLL_S).until(lambda: not server.is_paused or self._has_every_write(successor)):
+            if not await Polling(CATCH_UP_TIMEOUT_S, POLL_S).until(lambda: self._has_every_write(successor)):
                 raise ActionError(f"{successor} did not receive the last writes")
-            return await self.stop(guard)
-        finally:
-            server.is_paused = False
+            position = server.position
+            await guard.step("demote")
+        except (ActionError, asyncio.CancelledError):
+            if self._host.agent is self._agent:
+                server.paused_until_s = 0.0
+            raise
+        await withdraw()
+        await self._sleep_between(0.001, 0.01)
+        if not await self._demote(server, guard):
+            self._host.kill_service("killed after a doubtful demotion")
+            self._stopped_at = position
+        return position
+
+    async def _demote(self, server: RedisServer, guard: Guard) -> bool:
+        """Return whether the server is verified to be a replica."""
+        if not server.is_running or server.is_frozen or self._cluster.rng.random() < self._cluster.action_failures:
+            return False
+        server.demote()
+        await guard.step("unpause")
+        self._record_role(ServiceState.STANDBY)
+        server.paused_until_s = 0.0
+        return True
 
     def _has_every_write(self, member: str) -> bool:
         sender = self._database.senders.get(member)
@@ -368,6 +398,8 @@ class SimulatedRedisAdapter(SimulatedService):
         """Promote the server, which must have no upstream. The new role is recorded for the watchdog first."""
         if database.upstream is not None:
             raise ActionError("it is still replicating, so it was not promoted")
+        assert isinstance(database, RedisServer)
+        database.paused_until_s = 0.0
         self._record_role(ServiceState.PRIMARY)
         self._is_promoting = True
         try:

@@ -26,6 +26,7 @@ from checks.network import (
     timeout_failure,
 )
 from checks.redis.client import Login, Refused, Session, Target, connected
+from checks.redis.facts import parse_info
 
 PROBE_KEY = "quorate:probe"
 """This key never exists, because the probe writes an empty string at offset 0. The user needs permission to SETRANGE it."""
@@ -113,9 +114,10 @@ class PooledConnection:
 async def is_writable(server: Server, timeout_s: float) -> tuple[bool | None, str]:
     """Return whether the server accepts writes, and a message. This raises only on cancellation.
 
-    The result is None (unknown) if the failure may be local, or if the server has no free connection. A server that is out of memory counts
-    as writable, because the replicas hold the same data and a failover would not help. If the host name no longer resolves, the last known
-    address is probed. A writable server at that address also gives None, because it may be a different server.
+    The result is None (unknown) if the failure may be local, or if the server has no free connection. So it is while the server waits for
+    a replica's copy, which a failover would only begin again. A server that is out of memory counts as writable, because the replicas hold
+    the same data and a failover would not help. If the host name no longer resolves, the last known address is probed. A writable server
+    at that address also gives None, because it may be a different server.
     """
     resolver = LastKnownResolver()
     sentence = f"{server.target.name} accepts writes"
@@ -124,6 +126,17 @@ async def is_writable(server: Server, timeout_s: float) -> tuple[bool | None, st
     except ProbeFailed as error:
         reason = error.failure.reason
         sentence = error.failure.sentence
+        if isinstance(error, Refused) and error.code == "NOREPLICAS" and await _is_copying_to_a_replica(server, timeout_s):
+            return None, f"{sentence}; a full synchronisation is in progress"
         if not isinstance(error, Refused) or error.code != "OOM":
             return None if reason in MAY_STILL_SERVE else False, sentence
     return resolver.qualify(sentence)
+
+
+async def _is_copying_to_a_replica(server: Server, timeout_s: float) -> bool:
+    """A replica that is loading its copy is listed as online, but has not confirmed any offset."""
+    try:
+        replicas = parse_info(await execute_once(server, timeout_s, "INFO")).replicas
+    except (ProbeFailed, KeyError, ValueError):
+        return False
+    return any(not replica.is_online or not replica.offset_bytes for replica in replicas)

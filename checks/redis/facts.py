@@ -102,6 +102,7 @@ class RedisFacts(Facts):
     """Whether min-replicas-to-write is in effect."""
     has_blocked_clients: bool = False
     """Whether a client waits, in a blocking command or because of CLIENT PAUSE."""
+    is_at_maxclients: bool = False
 
 
 def parse_info(text: str) -> RedisFacts:
@@ -127,6 +128,7 @@ def parse_info(text: str) -> RedisFacts:
         aof_buffer_bytes=int(info.get("aof_buffer_length", 0)) if info.get("aof_enabled") == "1" else None,
         needs_replicas="min_slaves_good_slaves" in info,
         has_blocked_clients=info.get("blocked_clients", "0") != "0",
+        is_at_maxclients=0 < int(info.get("maxclients", 0)) <= int(info.get("connected_clients", 0)) + int(info["connected_slaves"]),
     )
 
 

@@ -1,7 +1,7 @@
 """Ranks the failover candidates. Pure: every member computes the same order from the published positions, and the lease decides.
 
-The order is by site (the last leader's first), timeline, fitness (fitness.py), LSN, harmless differences, priority and name. A member
-that is not eligible is listed with the reason, for `status` and `explain`.
+The order is by site (the last leader's first), timeline, fitness (fitness.py), LSN, harmless differences, snapshot format, priority and
+name. A member that is not eligible is listed with the reason, for `status` and `explain`.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from agent.toolkit.text import size_text
 NOT_RUNNING_STATES = (ServiceState.DOWN, ServiceState.STARTING, ServiceState.CRASHED)
 NOT_WRITABLE_STATES = (ServiceState.DOWN, ServiceState.STANDBY)
 POSITION_WAIT_S = 0.3
-"""How long an election in `async` waits for the final positions of all reachable members."""
+"""How long an election of a Postgres in `async` waits for the final positions of all reachable members."""
 RANK_STEP_S = 0.5
 """The delay between the attempts of consecutive candidates to take the lease."""
 REPLAY_BACKLOG_BYTES = 16 << 20
@@ -93,6 +93,7 @@ def _rank_members(group: GroupSpec, record: LeaseRecord, members: Mapping[str, M
         name: basic_objections[name] or (_not_final_objection(members[name], record) if engine.has_data else None) for name in group.members
     }
     best_position = max([last_leader_position(group, record, members, engine, now), *_positions_to_respect(basic_objections, members)])
+    best_position = max([best_position, *_positions_of_other_replicas(group, record, members, engine)])
     for name in group.members:
         if not objections[name]:
             objections[name] = _data_loss_objection(members[name], record) or _lag_objection(
@@ -104,14 +105,34 @@ def _rank_members(group: GroupSpec, record: LeaseRecord, members: Mapping[str, M
     failed_promotions = {
         n: _failed_promotions(members[n], record) if released_by and engine.has_data else 0 for n in group.members if not objections[n]
     }
+    comes_last = None if _is_only_complete_copy(record, eligible, engine) else released_by
     unfit = unfit_members(members, group.renew_s, now)
-    order = sorted(failed_promotions, key=lambda n: (failed_promotions[n], n == released_by, _sort_key(members[n], group, record, unfit)))
+    newer = _with_newer_snapshots(members)
+    order = sorted(
+        failed_promotions, key=lambda n: (failed_promotions[n], n == comes_last, _sort_key(members[n], group, record, unfit, newer))
+    )
     return Ranking(tuple(order), {n: reason for n, reason in objections.items() if reason is not None})
 
 
 def _positions_to_respect(objections: Mapping[str, Objection | None], members: Mapping[str, MemberView]) -> list[Position]:
     """Return the positions of the possible candidates. One that is slow to report its final position has at least its last reported."""
     return [_position(members[name]) for name, objection in objections.items() if objection is None]
+
+
+def _positions_of_other_replicas(
+    group: GroupSpec, record: LeaseRecord, members: Mapping[str, MemberView], engine: Engine
+) -> list[Position]:
+    """Return the final positions of all Redis replicas. One that may not lead can have the only copy that the primary's crash has left."""
+    final = (members[name] for name in group.members if name in members and members[name].stopped_for_epoch == record.epoch)
+    return [] if engine.survives_a_crash else [_position(m) for m in final if m.diverged is None and not engine.divergence(m, record)]
+
+
+def _is_only_complete_copy(record: LeaseRecord, eligible: list[MemberView], engine: Engine) -> bool:
+    """Return whether a Redis that was demoted for a switchover has more data than any other candidate, because its successor has failed."""
+    if record.heir is None or engine.survives_a_crash or not eligible:
+        return False
+    most = max(map(_position, eligible))
+    return [member.name for member in eligible if _position(member) == most] == [record.holder]
 
 
 def pending_reload_objection(member: MemberView, eligible: list[MemberView], best_lsn: int, record: LeaseRecord) -> Objection | None:
@@ -168,7 +189,7 @@ def forecast_ranking(
     unfit = unfit_members(members, group.renew_s, now)
     eligible = {name: members[name] for name in group.members if not objections[name]}
     preferred = _preferred_while_streaming(eligible)
-    order = sorted(eligible, key=lambda n: _sort_key(members[n], group, record, unfit, preferred))
+    order = sorted(eligible, key=lambda n: _sort_key(members[n], group, record, unfit, _with_newer_snapshots(members), preferred))
     return Ranking(tuple(order), {n: reason for n, reason in objections.items() if reason is not None})
 
 
@@ -413,11 +434,18 @@ def _position(member: MemberView) -> Position:
     return member.position or EMPTY_POSITION
 
 
+def _with_newer_snapshots(members: Mapping[str, MemberView]) -> set[str]:
+    """Return the Redis members from which another member could not load a full synchronisation."""
+    formats = {name: member.inventory.data_format for name, member in members.items() if member.inventory and member.inventory.data_format}
+    return {name for name, data_format in formats.items() if data_format > min(formats.values())}
+
+
 def _sort_key(
-    member: MemberView, group: GroupSpec, record: LeaseRecord, unfit: Container[str], preferred: Container[str] = ()
+    member: MemberView, group: GroupSpec, record: LeaseRecord, unfit: Container[str], newer: Container[str], preferred: Container[str] = ()
 ) -> tuple[object, ...]:
     position = _position(member)
     name = member.name
     is_in_another_site = group.are_in_different_sites(name, record.holder)
     unfitness = (has_vip_link(member) is False, name in unfit, name not in preferred)
-    return (is_in_another_site, -position.timeline, unfitness, -position.lsn, differs(member), -group.members[name].priority, name)
+    drawbacks = (differs(member), name in newer)
+    return (is_in_another_site, -position.timeline, unfitness, -position.lsn, drawbacks, -group.members[name].priority, name)

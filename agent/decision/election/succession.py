@@ -8,6 +8,7 @@ from dataclasses import replace
 from agent.decision.command import BootstrapGroup
 from agent.decision.context import Context
 from agent.decision.election import candidate
+from agent.decision.election.confirmed_writes import awaited_replicas
 from agent.decision.election.quorum import is_fresh
 from agent.decision.group import Durability
 from agent.decision.lease import Position
@@ -169,7 +170,7 @@ def takeover_due_at(ctx: Context) -> Instant | None:
     The first candidate may take it at once, and each lower rank waits longer. After a switchover, only the target may take it during the
     first takeover_wait, and a member that would lose a write gives the old primary a further restart_timeout to take it back. After a power
     failure of all Redis hosts, the last leader comes first, because its file has the most data. The other members give it restart_timeout
-    to reacquire or release its lease.
+    to reacquire or release its lease. A Redis also waits up to the ttl for any replica that may have more data.
     """
     free_since = ctx.lease_free_since
     record = ctx.record
@@ -184,7 +185,11 @@ def takeover_due_at(ctx: Context) -> Instant | None:
         earliest = free_since.after(ctx.group.restart_timeout_s)
     else:
         earliest = free_since
-    due_at = earliest.after(site_delay_s(ctx, ctx.view.node) + ctx.ranking.order.index(ctx.view.node) * candidate.RANK_STEP_S)
+    rank_delay_s = ctx.ranking.order.index(ctx.view.node) * candidate.RANK_STEP_S
+    due_at = earliest.after(site_delay_s(ctx, ctx.view.node) + rank_delay_s)
+    if ctx.engine.has_data and not ctx.engine.survives_a_crash:
+        last_chance_at = free_since.after(ctx.group.terms.ttl_s + rank_delay_s)
+        return last_chance_at if observer_elapsed_s(due_at, last_chance_at) > 0 and awaited_replicas(ctx) else due_at
     if not ctx.engine.has_data or candidate.has_enough_positions(ctx.group, record, ctx.view.members, free_since, ctx.now):
         return due_at
     return due_at.after(candidate.POSITION_WAIT_S)

@@ -94,7 +94,7 @@ def reason_to_hold(view: View, record: LeaseRecord) -> Divergence | None:
         leader = None
     if any(override.copy_all for override in overrides):
         return Divergence("it has the data from before the group was restored or recovered", may_rewind=False)
-    if leader is not None and service.receiving and service.upstream == leader.name:
+    if leader is not None and (service.receiving or service.is_copying) and service.upstream == leader.name:
         return None
     if service.position is not None and any(service.position.timeline >= override.timeline for override in overrides):
         return Divergence(f"its timeline {service.position.timeline} was created without the group's knowledge", may_rewind=False)

@@ -62,7 +62,7 @@ def _waits_for_a_fence(ctx: Context) -> bool:
 
 def is_release_waiting_for_removal(ctx: Context) -> bool:
     """Return whether a release of the lease must wait for a VIP to be removed. It waits at most fence_budget after the fence."""
-    last_fence = ctx.view.outcomes.get(FenceService.stored_as)
+    last_fence = ctx.view.outcomes.get((StopService if ctx.demoted_for else FenceService).stored_as)
     has_waited = last_fence is not None and observer_elapsed_s(last_fence.ended_at, ctx.now) >= ctx.group.terms.fence_budget_s
     return may_be_assigned(ctx) and not has_waited
 
@@ -90,8 +90,11 @@ def is_elected(ctx: Context) -> bool:
 
 
 def must_assign(ctx: Context) -> bool:
+    """Return whether to assign a missing VIP. A demotion removes the VIPs while the service is still the primary."""
     absent = [vip for vip in ctx.view.vips if vip.present is not True]
-    return bool(absent) and is_serving_primary(ctx) and any(_is_assignment_due(ctx, vip) for vip in absent)
+    return (
+        bool(absent) and is_serving_primary(ctx) and not ctx.in_flight(StopService) and any(_is_assignment_due(ctx, vip) for vip in absent)
+    )
 
 
 def _is_assignment_due(ctx: Context, vip: VipView) -> bool:

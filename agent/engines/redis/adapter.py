@@ -8,7 +8,7 @@ import functools
 import math
 import shutil
 import ssl
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
@@ -17,10 +17,11 @@ from actions.base import ActionAbandoned, ActionError, CancellableWait, Guard
 from actions.instance_process import runs_old_binary
 from actions.redis import files
 from actions.redis.certificates import CertificateRenewal
+from actions.redis.demotion import Demote, Successor
 from actions.redis.diverged_files import keep_files
 from actions.redis.files import HistoryEntry
 from actions.redis.instance import LOOPBACK, NO_UPSTREAM, Address, RedisInstance, Upstream
-from actions.redis.lifecycle import Fence, Seal, Start, StartAnew, StartFailed, Stop, Successor
+from actions.redis.lifecycle import Fence, Seal, Start, StartAnew, StartFailed, Stop
 from actions.redis.process import find_server
 from actions.redis.replication import (
     Copy,
@@ -32,7 +33,7 @@ from actions.redis.replication import (
     require_primary,
     try_record_entry,
 )
-from actions.redis.session import connected
+from actions.redis.session import SpareSession, connected
 from agent.configuration.engine_section import redis_of
 from agent.configuration.model import Configuration
 from agent.configuration.redis_tls import redis_context
@@ -43,9 +44,7 @@ from agent.engines.contract import RuntimeChanges
 from agent.engines.instances import log_of, login_of, upstream_of
 from agent.engines.redis.inventory import read_inventory
 from agent.engines.redis.reader import RedisReader, server_of
-from agent.engines.redis.resync import ResyncForecast
 from agent.engines.redis.runtime_changes import read_changes, read_edits, reapply, record_rewrite, record_start
-from agent.toolkit.clock import SystemClock
 from agent.toolkit.polling import Polling
 from agent.toolkit.reloading_files import FileSignature, signature_of
 from agent.toolkit.restarting import repeat
@@ -114,7 +113,7 @@ class RedisAdapter:
         self._peer_key_file = peer_key_file
         self._inventory: Inventory | None = None
         self._certificates = CertificateRenewal(instance)
-        self._resync = ResyncForecast(instance, SystemClock())
+        self._spare = SpareSession(instance.local)
         self._inventory_due = asyncio.Event()
         self._config_files: tuple[Path, ...] = (instance.config_file,)
         self._config_signature: FileSignature | None = None
@@ -151,12 +150,12 @@ class RedisAdapter:
 
     async def _examine(self) -> None:
         if self._is_responding:
+            await self._spare.keep_open(self._instance.query_timeout_s)
             await self.read_inventory()
 
     async def read_inventory(self) -> Inventory | None:
         inventory = await read_inventory(self._instance.local, self._peer_key_file)
         has_old_binary = await in_thread(runs_old_binary, self.main_pid(), self._instance.program)
-        warning = "" if inventory is None else await self._resync.warning()
         if inventory is not None:
             edits = await read_edits(self._instance)
             self._config_files = edits.files
@@ -164,7 +163,7 @@ class RedisAdapter:
             inventory = replace(inventory, pending_restart=edits.pending, edits_problem=problem)
             if self._instance.min_replicas is not None:
                 inventory = replace(inventory, min_replicas=self._instance.min_replicas)
-        self._inventory = None if inventory is None else replace(inventory, switchover_warning=warning, has_old_binary=has_old_binary)
+        self._inventory = None if inventory is None else replace(inventory, has_old_binary=has_old_binary)
         await self._certificates.reload_if_changed()
         return self._inventory
 
@@ -236,9 +235,12 @@ class RedisAdapter:
     async def save_and_stop(self, guard: Guard) -> Position | None:
         return await self._stop(Stop(self._instance, self._monitor_addresses.values(), must_save=True), guard)
 
-    async def hand_over(self, successor: str, guard: Guard) -> Position | None:
+    async def hand_over(self, successor: str, withdraw: Callable[[], Awaitable[None]], guard: Guard) -> Position | None:
         address = self._monitor_addresses[upstream_of(self._upstreams, successor)[1:]]
-        return await self._stop(Stop(self._instance, self._monitor_addresses.values(), successor=Successor(successor, address)), guard)
+        before = (await self.read(self._instance.query_timeout_s)).position
+        offset = await Demote(self._instance, self._spare, Successor(successor, address), withdraw).apply(guard)
+        self._reader.final_position = None if before is None else replace(before, lsn=max(before.lsn, offset))
+        return self._reader.final_position
 
     async def _stop(self, action: Stop, guard: Guard) -> Position | None:
         view = await self.read(self._instance.query_timeout_s)
@@ -360,6 +362,7 @@ class RedisAdapter:
 
     async def close(self) -> None:
         await cancel_and_wait(*self._loops)
+        await self._spare.close()
         await self._reader.close()
 
 
@@ -405,7 +408,6 @@ def redis_instance(configuration: Configuration, group: str, node: str) -> Redis
         start_timeout_s=settings.start_timeout,
         stop_timeout_s=settings.stop_timeout,
         rejoin_timeout_s=settings.rejoin_timeout,
-        patience_s=section.quorum.patience,
     )
 
 

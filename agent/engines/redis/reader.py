@@ -26,6 +26,7 @@ from actions.redis.files import HistoryEntry, is_sealed, record_replica
 from actions.redis.instance import Address, RedisInstance
 from actions.redis.persistence import read_persistence
 from actions.redis.process import find_server, require_no_hidden_redis
+from agent.decision.findings import Source, fault
 from agent.decision.lease import Position
 from agent.decision.view import Branch, Replica, ServiceState, ServiceView
 from agent.engines.local_server import DiskPoll, DiskStalled, LocalServer, Processes
@@ -50,6 +51,7 @@ TRANSIENT_REASONS = frozenset({Reason.STARTING, Reason.REFUSED, Reason.UNREACHAB
 """Connection failures of a server that is starting or stopping; a missing socket counts as LOCAL. None of them makes it HUNG."""
 MAXCLIENTS_REASONS = frozenset({Reason.FULL, Reason.CLOSED})
 """A server at maxclients sends an error and disconnects, often before it has read the command. It still serves its other clients."""
+AT_MAXCLIENTS = fault(Source.SERVER, "maxclients", "Redis refuses new connections. Raise maxclients, or close idle connections")
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,7 +123,7 @@ class RedisReader:
             view = ServiceView(ServiceState.UNKNOWN, sentence=str(error), unhealthy_reason=str(error))
         except DiskStalled as error:
             view = ServiceView(ServiceState.UNKNOWN, sentence=str(error), is_waiting_for_disk=True)
-        return replace(view, is_append_only=self.files.is_append_only, findings=self._disk.findings)
+        return replace(view, is_append_only=self.files.is_append_only, findings=(*self._disk.findings, *view.findings))
 
     async def _read(self, timeout_s: float) -> ServiceView:
         processes = await self.server.processes(timeout_s)
@@ -215,8 +217,10 @@ class RedisReader:
             or Position(0 if entry is None else entry.timeline, 0 if is_empty else max(1, facts.history_bytes)),
             history=() if entry is None else (Branch(entry.parent, entry.switch),),
             upstream=self._nodes.get((link.host, link.port), UNKNOWN_UPSTREAM) if link is not None and has_upstream else None,
-            receiving=link is not None and has_upstream and (link.is_up or link.is_syncing),
+            receiving=link is not None and has_upstream and link.is_up,
+            is_copying=link is not None and has_upstream and link.is_syncing,
             sealed=files.is_sealed,
+            findings=(AT_MAXCLIENTS,) if facts.is_at_maxclients else (),
             replication_id="" if is_empty else facts.replication_id,
             replicas=tuple(
                 Replica(members[replica.address], replica.is_online, replica.offset_bytes, is_sync=False)

@@ -53,7 +53,7 @@ class RedisEngine:
         del record, node
         if service.state is ServiceState.DOWN:
             return RejoinStep.COPY if leader.state is ServiceState.PRIMARY else RejoinStep.WAIT
-        if service.upstream == leader.name and service.receiving:
+        if service.upstream == leader.name and (service.receiving or service.is_copying):
             return RejoinStep.FOLLOW
         if service.position is None or leader.position is None or leader.state is not ServiceState.PRIMARY:
             # A leader that is not promoted yet would refuse, and Redis retries only after a second, when the backlog may have moved on.

@@ -7,6 +7,7 @@ import contextlib
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from functools import partial
 
 import structlog
 
@@ -25,6 +26,7 @@ from agent.decision.command import (
     StopService,
 )
 from agent.decision.lease import Position
+from agent.decision.view import ServiceState
 from agent.engines.contract import (
     ServesReads,
     SupportsCheckpoint,
@@ -103,16 +105,27 @@ async def stop(context: ExecutorContext, command: StopService) -> str:
     if position is None:
         return "stopped the service by force"
     context.runtime_state.service = replace(context.runtime_state.service, position=position)
+    if command.successor:
+        has_exited = context.runtime_state.service.state is not ServiceState.STANDBY
+        result = "killed the service, because its demotion could not be verified," if has_exited else "demoted the service"
+        return f"{result}{_position_suffix(context, position)}; {command.successor} has every write"
     return f"stopped the service cleanly{_position_suffix(context, position)}"
 
 
 async def _stop_service(context: ExecutorContext, command: StopService, guard: Guard) -> Position | None:
     service = context.require_service()
     if command.successor and isinstance(service, SupportsHandover):
-        return await service.hand_over(command.successor, guard)
+        return await service.hand_over(command.successor, partial(_remove_vips, context), guard)
     if command.saves_data and isinstance(service, SupportsSavingStop):
         return await service.save_and_stop(guard)
     return await service.stop(guard)
+
+
+async def _remove_vips(context: ExecutorContext) -> None:
+    """Keep clients from reconnecting to a primary that is about to be read-only. If this fails, the rule that removes VIPs tries again."""
+    if context.vips is not None:
+        with contextlib.suppress(ActionError):
+            await context.vips.remove_all()
 
 
 def _position_suffix(context: ExecutorContext, position: Position) -> str:

@@ -149,7 +149,7 @@ def pending_restart(context: Context) -> Iterator[Observation]:
 
 @_comparison(lambda context: _compared(context)[0], "redis", consequence="", remedy="")
 def quick_resynchronisation(context: Context) -> Iterator[Observation]:
-    """The former primary would need no long resynchronisation after a switchover."""
+    """A primary whose agent is 0.4.0 or older would need no long resynchronisation after a switchover."""
     if warning := _compared(context)[1].switchover_warning:
         yield failed("", warning)
 

@@ -33,7 +33,7 @@ def _cut_replication(scenario: Scenario, duration_s: float) -> Script:
     yield duration_s
 
 
-def _expect_saved_writes(scenario: Scenario, saved_writes: set[int]) -> Script:
+def expect_saved_writes(scenario: Scenario, saved_writes: set[int]) -> Script:
     yield from scenario.expect_primary("no member was promoted")
     leader = scenario.world.primary()
     assert leader is not None
@@ -47,15 +47,15 @@ def crash_while_replicas_lag(scenario: Scenario) -> Script:
     holder, candidate, third = scenario.hosts_by_role()
     holder.kill_service("it was out of memory")
     scenario.reconnect(holder.name, [candidate.name, third.name])
-    yield from _expect_saved_writes(scenario, set(holder.database.log))
+    yield from expect_saved_writes(scenario, set(holder.database.log))
 
 
-def _plan(seed: int, *, appends: bool, saves_every_s: float | None = None, max_lag_bytes: int = MAX_LAG_WRITES) -> Plan:
+def redis_plan(seed: int, *, appends: bool, saves_every_s: float | None = None, max_lag_bytes: int = MAX_LAG_WRITES) -> Plan:
     plan = default_plan(60.0, engine="redis", durability=Durability.ASYNC, max_lag_bytes=max_lag_bytes)(seed)
     return replace(plan, appends=appends, saves_every_s=saves_every_s)
 
 
-append_only_plan = partial(_plan, appends=True)
+append_only_plan = partial(redis_plan, appends=True)
 
 
 @directed("redis-file-ahead", plan=append_only_plan)
@@ -64,7 +64,7 @@ def append_only_redis_crashes_ahead(scenario: Scenario) -> Script:
     return crash_while_replicas_lag(scenario)
 
 
-@directed("redis-dump-ahead", plan=partial(_plan, appends=False, saves_every_s=2.0))
+@directed("redis-dump-ahead", plan=partial(redis_plan, appends=False, saves_every_s=2.0))
 def redis_with_dump_crashes_ahead(scenario: Scenario) -> Script:
     """A Redis with a recent dump file is killed while its replicas lag."""
     return crash_while_replicas_lag(scenario)
@@ -83,10 +83,10 @@ def append_only_redis_reboots_ahead(scenario: Scenario) -> Script:
     saved_writes = set(holder.database.log)
     yield scenario.rng.uniform(8.0, 15.0)
     holder.power_on()
-    yield from _expect_saved_writes(scenario, saved_writes)
+    yield from expect_saved_writes(scenario, saved_writes)
 
 
-@directed("redis-replicas-loading", plan=partial(_plan, appends=False))
+@directed("redis-replicas-loading", plan=partial(redis_plan, appends=False))
 def crash_while_the_replicas_load(scenario: Scenario) -> Script:
     """A Redis restarts from an old dump while its replicas cannot report their positions.
 
@@ -100,7 +100,7 @@ def crash_while_the_replicas_load(scenario: Scenario) -> Script:
         scenario.keep_frozen(replica, 8.0)
     yield 2.5
     holder.kill_service("it was out of memory")
-    yield from _expect_saved_writes(scenario, set(candidate.database.log))
+    yield from expect_saved_writes(scenario, set(candidate.database.log))
 
 
 @directed("redis-file-stale", plan=append_only_plan)
@@ -126,7 +126,7 @@ def lose_power_before_the_rewrite(scenario: Scenario) -> Script:
     saved_writes = set(holder.database.log) & set(third.database.log)
     for host in scenario.world.members:
         host.power_on()
-    yield from _expect_saved_writes(scenario, saved_writes)
+    yield from expect_saved_writes(scenario, saved_writes)
 
 
 @directed("redis-file-replaced", plan=append_only_plan)
@@ -146,7 +146,7 @@ def crash_within_max_lag(scenario: Scenario) -> Script:
     scenario.expect(not missing, SILENT_LOSS, f"a full synchronisation destroyed the only copy of {len(missing)} saved writes")
 
 
-@directed("redis-late-heartbeats", plan=partial(_plan, appends=True, max_lag_bytes=3))
+@directed("redis-late-heartbeats", plan=partial(redis_plan, appends=True, max_lag_bytes=3))
 def crash_between_heartbeats(scenario: Scenario) -> Script:
     """A busy Redis is killed before its replicas have reported their positions.
 
@@ -180,7 +180,7 @@ def one_damaged_file_is_repaired(scenario: Scenario) -> Script:
     scenario.expect(request and request.node == third.name, PROGRESS_AFTER_HEAL, f"status names {request}")
 
 
-@directed("best-replica-is-slow", plan=partial(_plan, appends=False))
+@directed("best-replica-is-slow", plan=partial(redis_plan, appends=False))
 def replica_with_most_data_reports_late(scenario: Scenario) -> Script:
     """The primary's host dies with its data. The only current replica is slow to report its final position."""
     yield from scenario.wait_until_stable()
@@ -214,7 +214,7 @@ def primary_crashes_during_a_lossless_recovery(scenario: Scenario) -> Script:
     yield 15.0
 
 
-@directed("redis-switchover-stalls", plan=partial(_plan, appends=False, max_lag_bytes=1000))
+@directed("redis-switchover-stalls", plan=partial(redis_plan, appends=False, max_lag_bytes=1000))
 def replication_stalls_before_a_switchover(scenario: Scenario) -> Script:
     """Both replicas stop receiving just before a switchover. It is refused, and a second one succeeds when they have caught up."""
     yield from _cut_replication(scenario, 0.15)
@@ -226,13 +226,13 @@ def replication_stalls_before_a_switchover(scenario: Scenario) -> Script:
     yield from scenario.wait_until(lambda: not holder.database.is_running, 4.0)
     scenario.reconnect(holder.name, replicas)
     yield 5.0
-    yield from _expect_saved_writes(scenario, acknowledged)
+    yield from expect_saved_writes(scenario, acknowledged)
     scenario.expect(holder.database.is_serving, PROGRESS_AFTER_HEAL, "a switchover was carried out after it had failed")
     scenario.submit_request(IntentKind.SWITCHOVER, replicas[0])
     yield from scenario.expect_other_primary(holder, "the second switchover did not happen")
 
 
-@directed("redis-promotion-unrecorded", plan=partial(_plan, appends=True, max_lag_bytes=10))
+@directed("redis-promotion-unrecorded", plan=partial(redis_plan, appends=True, max_lag_bytes=10))
 def leader_releases_the_lease_before_it_records_its_promotion(scenario: Scenario) -> Script:
     """A new primary crashes before the lease records its promotion. It reloads a file that is far ahead of the replicas."""
     yield from scenario.wait_until_stable()
@@ -256,4 +256,4 @@ def leader_releases_the_lease_before_it_records_its_promotion(scenario: Scenario
     yield 0.5
     for host in scenario.world.members:
         scenario.reconnect(host.name, scenario.world.hosts)
-    yield from _expect_saved_writes(scenario, set(holder.database.log))
+    yield from expect_saved_writes(scenario, set(holder.database.log))

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from typing import cast
 
 from agent.decision import conditions
+from agent.decision.command import StopService
 from agent.decision.context import Context
-from agent.decision.election import candidate
+from agent.decision.election import candidate, confirmed_writes
 from agent.decision.election.quorum import is_fresh
 from agent.decision.lease import LeaseRecord, Position
 from agent.decision.replication import divergence
@@ -17,8 +19,8 @@ from agent.simulation.engines import EngineName
 from agent.simulation.mutants.lease import patch_takeover_wait
 from agent.simulation.mutants.mutant import mutant
 from agent.simulation.mutants.orders import always_returns
-from agent.simulation.mutants.patching import Patch, patch_everywhere, patch_member
-from agent.simulation.redis import RedisServer
+from agent.simulation.mutants.patching import Patch, patch_all, patch_everywhere, patch_member
+from agent.simulation.redis import RedisServer, SimulatedRedisAdapter
 from agent.toolkit.instant import Instant
 
 
@@ -117,6 +119,40 @@ def redis_lag_by_old_heartbeats() -> Patch:
 def redis_fence_forgets_position() -> Patch:
     """A leader that restarted with too little data forgets that when it fences its Redis."""
     return patch_member(Context, "members_before_fence", property(lambda ctx: ctx.view.members))
+
+
+@mutant("redis-slow-confirmer-ignored", violates="no-acknowledged-loss", schedule="redis-confirmer-is-slow")
+def redis_election_awaits_no_replica() -> Patch:
+    """A replica is promoted before another one, which may have more data, has reported its final position."""
+    return patch_everywhere(confirmed_writes.awaited_replicas, lambda _ctx: [])
+
+
+@mutant("redis-demoted-comes-last", violates="no-acknowledged-loss", schedule="redis-successor-dies")
+def redis_demoted_primary_comes_last() -> Patch:
+    """When the successor has failed, a replica that lacks writes is preferred to the demoted primary."""
+    return always_returns(candidate._is_only_complete_copy, value=False)
+
+
+@mutant("redis-pause-is-a-fence", violates="single-writer", schedule="redis-release-is-late")
+def redis_demotion_is_not_verified() -> Patch:
+    """The lease is released after a demotion that has only paused the primary."""
+
+    async def only_pause(*_: object) -> bool:
+        return True
+
+    def demoted_for(ctx: Context) -> str:
+        stop = ctx.view.outcomes.get(StopService.stored_as)
+        return cast("StopService", stop.command).successor if stop is not None and stop.ok else ""
+
+    return patch_all(
+        patch_member(SimulatedRedisAdapter, "_demote", only_pause), patch_member(Context, "demoted_for", property(demoted_for))
+    )
+
+
+@mutant("redis-demoted-keeps-the-lease", violates="progress-after-heal", schedule="redis-demoted")
+def redis_demoted_primary_keeps_the_lease() -> Patch:
+    """A demoted primary is not known to be harmless, so its lease is not released."""
+    return patch_member(Context, "demoted_for", property(lambda _: ""))
 
 
 @mutant("singleton-started-too-early", violates="single-writer", engine=EngineName.SERVICE)

@@ -16,7 +16,7 @@ from actions.instance import Login
 from actions.redis import lifecycle as redis_lifecycle
 from actions.redis.files import SET_ASIDE_SUFFIX, UNLOADABLE_DIRECTORY, read_history
 from actions.redis.instance import LOOPBACK, Address
-from actions.redis.lifecycle import Start, Stop, SuccessorBehind
+from actions.redis.lifecycle import Start, Stop
 from actions.redis.process import find_server
 from actions.redis.replication import Copy, Promote, read_published_timeline
 from actions.redis.session import RedisSession, connected
@@ -211,29 +211,6 @@ async def test_a_master_whose_replica_is_behind_is_saved_before_it_is_stopped(re
         await redis1.do(Stop(redis1.instance, (redis2.instance.local,)))
         await redis1.do(Start(redis1.instance))
         assert await redis1.ask("GET", "a") == "1"
-
-
-@pytest.mark.parametrize("is_running", [True, False])
-async def test_handover_fails_until_the_successor_has_every_write(redis1: RedisMember, redis2: RedisMember, is_running: bool) -> None:
-    await redis1.do(Start(redis1.instance))
-    await redis1.do(Promote(redis1.instance, 1))
-    await redis2.do(Start(redis2.instance))
-    await redis2.do(Copy(redis2.instance, redis1.upstream))
-    if is_running:
-        await redis2.ask("REPLICAOF", LOOPBACK, redis2.port)  # it keeps its replication ID, and receives nothing
-    else:
-        await redis2.do(Stop(redis2.instance))
-    await redis1.ask("SET", "a", "1")
-    leader = make_adapter(redis1, redis2)
-    with pytest.raises(SuccessorBehind):
-        await leader.hand_over(redis2.instance.node, redis1.guard)
-    async with asyncio.timeout(redis_lifecycle.PAUSE_MS / 2000):
-        assert await redis1.ask("SET", "b", "2") == "OK"
-    await redis2.do(Start(redis2.instance))
-    await redis2.do(Copy(redis2.instance, redis1.upstream))
-    await leader.hand_over(redis2.instance.node, redis1.guard)
-    assert find_server(redis1.instance.data_dir) is None
-    assert await redis2.ask("MGET", "a", "b") == ["1", "2"]
 
 
 async def test_master_that_predates_the_group_is_saved_without_waiting_for_the_members(redis1: RedisMember, redis2: RedisMember) -> None:

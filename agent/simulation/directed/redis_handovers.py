@@ -1,0 +1,116 @@
+"""Directed schedules in which a Redis primary is demoted, or fails while one replica alone has its last writes."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+from agent.decision.lease import LeaseState
+from agent.decision.view import IntentKind
+from agent.simulation.consul import Interception
+from agent.simulation.directed.redis import PROGRESS_AFTER_HEAL, expect_saved_writes, redis_plan
+from agent.simulation.directed.scenario import Scenario, Script, writes_lease
+from agent.simulation.directed.schedule import directed
+from agent.simulation.host import Host
+
+DEMOTION_STEPS = ("stop", "demote", "unpause")
+plan = partial(redis_plan, appends=False, max_lag_bytes=1000)
+
+
+def _once_at_step(scenario: Scenario, step: str, action: Callable[[], None]) -> None:
+    pending = [action]
+
+    def run(_: Host) -> None:
+        if pending:
+            pending.pop()()
+
+    scenario.at_step("StopService", step, run)
+
+
+def _expect_no_loss(scenario: Scenario, former: Host) -> Script:
+    """Wait until the primary has stepped down, and expect its writes on the next one."""
+    writes: set[int] = set()
+
+    def has_stepped_down() -> bool:
+        writes.update(former.database.log[: former.database.acknowledged_lsn] if former.database.is_writable else ())
+        return not former.database.is_writable
+
+    yield from scenario.wait_until(has_stepped_down)
+    yield from expect_saved_writes(scenario, writes)
+
+
+@directed("redis-demoted", plan=plan)
+def switchover_demotes_the_primary(scenario: Scenario) -> Script:
+    """A switchover neither waits for a third member that receives nothing, nor restarts the primary, which then needs no copy."""
+    yield from scenario.wait_until_stable()
+    holder, candidate, third = scenario.hosts_by_role()
+    generation = holder.database.generation
+    scenario.partition(holder.name, [third.name])
+    scenario.submit_request(IntentKind.SWITCHOVER, candidate.name)
+    yield from scenario.wait_until(lambda: not holder.database.is_writable)
+    writes = set(holder.database.log)
+    yield from scenario.expect_other_primary(holder, "the successor was not promoted at once", within_s=2.0)
+    yield from expect_saved_writes(scenario, writes)
+    yield from scenario.wait_until(lambda: holder.database.receiving)
+    scenario.expect(holder.database.generation == generation, PROGRESS_AFTER_HEAL, "the former primary was restarted")
+
+
+@directed("redis-demotion-interrupted", plan=plan)
+def agent_dies_during_a_demotion(scenario: Scenario) -> Script:
+    """The agent dies at one step of a demotion, and is restarted at once or only after its lease has expired."""
+    yield from scenario.wait_until_stable()
+    holder, candidate, _ = scenario.hosts_by_role()
+    restart_s = scenario.rng.choice((0.1, 12.0))
+    step = scenario.rng.choice(DEMOTION_STEPS[restart_s > 1 :])  # until its pause begins, a primary whose agent is dead loses writes
+    _once_at_step(scenario, step, lambda: holder.kill_agent(restart_s=restart_s))
+    scenario.submit_request(IntentKind.SWITCHOVER, candidate.name)
+    yield from _expect_no_loss(scenario, holder)
+
+
+@directed("redis-release-is-late", plan=plan)
+def agent_dies_when_it_has_sent_the_release(scenario: Scenario) -> Script:
+    """The agent dies when it has sent the release of a demoted primary. That commits at once, or after the agent has restarted."""
+    yield from scenario.wait_until_stable()
+    holder, candidate, _ = scenario.hosts_by_role()
+    scenario.intercept(
+        lambda request: writes_lease(request, holder, lambda record: record.state is LeaseState.VACATED),
+        Interception(delay_s=scenario.rng.choice((0.0, scenario.rng.uniform(1.0, 6.0)))),
+        lambda: holder.kill_agent(restart_s=1.0),
+    )
+    scenario.submit_request(IntentKind.SWITCHOVER, candidate.name)
+    yield from _expect_no_loss(scenario, holder)
+
+
+@directed("redis-successor-dies", plan=plan)
+def successor_dies_after_the_demotion(scenario: Scenario) -> Script:
+    """The successor's host dies once the primary is demoted. The third member lacks the last writes."""
+    yield from scenario.wait_until_stable()
+    holder, candidate, third = scenario.hosts_by_role()
+    scenario.partition(holder.name, [third.name])
+    yield 0.5
+
+    def lose_the_successor() -> None:
+        candidate.power_off()
+        scenario.reconnect(holder.name, [third.name])
+
+    _once_at_step(scenario, "unpause", lose_the_successor)
+    scenario.submit_request(IntentKind.SWITCHOVER, candidate.name)
+    yield from _expect_no_loss(scenario, holder)
+
+
+@directed("redis-confirmer-is-slow", plan=plan)
+def only_a_slow_replica_has_the_last_writes(scenario: Scenario) -> Script:
+    """One replica alone has confirmed the last writes. It is busy, or its agent restarts, when the primary crashes."""
+    yield from scenario.wait_until_stable()
+    holder, candidate, third = scenario.hosts_by_role()
+    scenario.partition(holder.name, [candidate.name])
+    yield 2.0
+    confirmed = set(third.database.log)
+    delay_s = scenario.rng.uniform(1.0, 2.0)
+    if scenario.rng.random() < 0.5:
+        scenario.keep_frozen(third, delay_s)
+    else:
+        third.kill_agent(restart_s=delay_s)
+    holder.kill_service("it was out of memory")
+    scenario.reconnect(holder.name, [candidate.name])
+    yield from expect_saved_writes(scenario, confirmed)

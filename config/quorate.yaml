@@ -349,8 +349,8 @@ groups:                                # failover groups, each with one lease an
                                        # then steps down or is replaced by a forced takeover (never in a group of two voters, which has no
                                        # majority against the leader)
       forced_takeovers: 3              # maximum forced takeovers per hour; after that, none until `quorate resume GROUP`
-    durability: async                  # async: commits wait for no standby (the only mode for Redis). sync: commits wait for every standby
-                                       # in the sync set
+    durability: async                  # async: commits wait for no standby. sync: commits wait for every standby in the sync set
+                                       # Redis never waits; with sync, no failover loses a write that WAIT confirmed (docs/redis.md)
     max_lag: 1MiB                      # maximum replication lag of a failover candidate
     on_crash: failover                 # failover or restart: action of the leader when its service crashes
     restart_timeout: 10s               # with on_crash: restart, time allowed before the leader releases the lease

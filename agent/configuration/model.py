@@ -318,7 +318,7 @@ class Group(Section):
     quorum: Quorum = Quorum()
     """Forced takeover of a leader that still renews its lease."""
     durability: Durability = Durability.ASYNC
-    """Replication mode. async: commits wait for no standby. sync: commits wait for every standby in the sync set."""
+    """Replication mode. async: commits wait for no standby. sync: they wait for the sync set, or Redis keeps what WAIT confirmed."""
     max_lag: Size = 1 << 20
     """Maximum replication lag of a failover candidate."""
     on_crash: OnCrash = OnCrash.FAILOVER
@@ -366,6 +366,11 @@ class Group(Section):
     @property
     def drill_client(self) -> Client | None:
         return self.client if self.drills is None else self.drills.client or self.client
+
+    @property
+    def replication(self) -> Durability:
+        """What a write waits for. Redis acknowledges it before any replica has it, whatever `durability` is."""
+        return Durability.ASYNC if self.engine == "redis" and self.durability is Durability.SYNC else self.durability
 
     @property
     def standby_timeout_s(self) -> float:

@@ -8,7 +8,7 @@ from typing import Final, cast
 
 from agent.decision import failsafe, sites
 from agent.decision.command import Command, FenceService, PromoteService, Resource, StopService
-from agent.decision.election import candidate, cooldown, fitness, quorum, recent_positions, veto
+from agent.decision.election import candidate, confirmed_writes, cooldown, fitness, quorum, recent_positions, veto
 from agent.decision.election.candidate import Ranking
 from agent.decision.election.cooldown import Cooldown
 from agent.decision.election.veto import Veto
@@ -283,7 +283,7 @@ class Context:
         return "" if loss is None or loss.is_inconclusive else loss.sentence
 
     def _data_loss_under(self, record: LeaseRecord) -> Loss | None:
-        if self.state not in (ServiceState.STANDBY, ServiceState.DOWN):
+        if self.state not in (ServiceState.STANDBY, ServiceState.DOWN) or self.demoted_for:
             return None
         candidates = () if self.record is None else self.forecast_ranking.order
         override = self.pending_override(record)
@@ -297,7 +297,18 @@ class Context:
             if self.engine.survives_a_crash or position == override.position:
                 return None  # the operator has accepted this loss
         crash_loss = self.engine.loss(self.view.service, quorum.last_heartbeats(self.view, self.now), record)
-        return crash_loss or acknowledged.data_loss(self.view, record, candidates, self.engine, self.now)
+        loss = crash_loss or acknowledged.data_loss(self.view, record, candidates, self.engine, self.now)
+        return loss or (self._unchecked_loss(record) if override is None else None)
+
+    def _unchecked_loss(self, record: LeaseRecord) -> Loss | None:
+        """Return a possible loss if this Redis has restarted, and cannot be compared with every replica as `sync` requires."""
+        was_elected = self.view.service.stopped_for_epoch is not None and record.lost_bytes == 0
+        newest = record.newest_promotion
+        has_led = newest is not None and newest.node == self.view.node
+        if not has_led or was_elected or self.state is not ServiceState.STANDBY:
+            return None
+        doubt = confirmed_writes.missing_replicas(self.group, self.view.node, self.view.members, self.now)
+        return None if doubt is None else Loss(f"Redis has restarted, and {doubt.sentence}", is_inconclusive=True)
 
     @property
     def keeps_sync_set(self) -> bool:

@@ -9,6 +9,7 @@ from agent.decision.blocker import Blocker
 from agent.decision.conditions import is_waiting_for_other_site
 from agent.decision.context import Context
 from agent.decision.election.candidate import ObjectionKind, Ranking
+from agent.decision.election.confirmed_writes import missing_replicas
 from agent.decision.election.quorum import is_fresh
 from agent.decision.election.succession import (
     bootstrap_ambiguity,
@@ -17,7 +18,7 @@ from agent.decision.election.succession import (
     unconfirmed_members,
     unreachable_members,
 )
-from agent.decision.lease import LeaseRecord
+from agent.decision.lease import LeaseRecord, LeaseState
 from agent.decision.safeguards import missing_fences_for_promotion
 from agent.decision.situation import Situation
 from agent.decision.view import ServiceState
@@ -129,6 +130,9 @@ def _group_reasons(ctx: Context, ranking: Ranking, candidates: tuple[str, ...]) 
         (bool(vetoes) and not ctx.is_coordinator_restored, Reason(Blocker.VETO, f"risk of split brain: {veto_text}")),
     )
     yield from (reason for applies, reason in rows if applies)
+    is_held = record.state is LeaseState.HELD and not ctx.is_expired  # afterwards, the ranking has the same reason
+    if is_held and candidates and (doubt := missing_replicas(ctx.group, record.holder, ctx.view.members, ctx.now)):
+        yield Reason(Blocker.LAG, doubt.sentence)
     if record.debts:
         waited_for = ", ".join(f"{debt.node} (epoch {debt.epoch})" for debt in record.debts)
         yield Reason(

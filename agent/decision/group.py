@@ -116,12 +116,18 @@ class GroupSpec:
     dns_ttl_s: float = 0.0
     """The longest TTL of the DNS records that point to the leader."""
     sites: Sites | None = None
+    keeps_confirmed_writes: bool = False
+    """`durability: sync` for Redis. Its replication is `async`, but no member is promoted that may lack a write that a replica has."""
+
+    @property
+    def configured_durability(self) -> Durability:
+        return Durability.SYNC if self.keeps_confirmed_writes else self.durability
 
     @once
     def shared_settings(self) -> str:
         """Return a summary of the settings that all members must agree on: the engine, the durability and the voters."""
         voters_digest = hashlib.blake2s(",".join(self.voters).encode(), digest_size=4).hexdigest()
-        return f"{self.engine}/{self.durability.value}/{len(self.voters)} voters/{voters_digest}"
+        return f"{self.engine}/{self.configured_durability.value}/{len(self.voters)} voters/{voters_digest}"
 
     @once
     def nodes(self) -> tuple[str, ...]:

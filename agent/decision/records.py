@@ -151,7 +151,7 @@ def released_record(ctx: Context, cause: str) -> LeaseRecord:
         state=LeaseState.VACATED,
         heir=target,
         lost_bytes=handover_loss.at_release(ctx, target),
-        final_position=None if target is None or is_end_unknown else ctx.view.service.position,
+        final_position=None if (target is None and not ctx.demoted_for) or is_end_unknown else ctx.view.service.position,
         forced_epochs=(*ctx.held_lease.record.forced_epochs, *((ctx.held_lease.epoch,) if must_yield_to_votes(ctx) else ()))[
             -MAX_FORCED_EPOCHS:
         ],

@@ -67,7 +67,7 @@ def build_group_status(
         lease_remaining_s=lease_remaining_s(view, now),
         lease_moved_s=None if observed_lease is None else max(0.0, observer_elapsed_s(observed_lease.since, now)),
         paused=record is not None and record.paused,
-        durability=view.group.durability.value,
+        durability=view.group.configured_durability.value,
         sync_set=None if record is None else record.sync_set,
         failover_possible=not blocking,
         blocking=blocking,

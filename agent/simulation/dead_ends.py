@@ -18,9 +18,20 @@ def check_needs_operator(world: World) -> bool:
     is_destroyed = any(host.was_restored for host in world.members) and not world.invariants.has_complete_candidate()
     is_key_missing = lease_key(GROUP) not in world.consul.store.entries
     is_data_only_on_ineligible = _is_only_in_the_standby_site(world) or _chosen_member_lost_data(world) or _is_only_beyond_the_fork(world)
-    is_destroyed = is_destroyed or _is_only_in_an_unusable_file(world)
+    is_destroyed = is_destroyed or _is_only_in_an_unusable_file(world) or _may_lack_confirmed_writes(world)
     world.needs_operator = world.needs_operator or is_blank or is_destroyed or is_key_missing or is_data_only_on_ineligible
     return world.needs_operator
+
+
+def _may_lack_confirmed_writes(world: World) -> bool:
+    """Return whether, with `sync` for Redis, a member cannot report for good, or all have less than the last primary began with."""
+    record = world.lease()
+    newest = None if record is None else record.newest_promotion
+    if newest is None or not world.plan.spec.keeps_confirmed_writes:
+        return False
+    servers = [host.database for host in world.members if isinstance(host.database, RedisServer)]
+    is_missing = any(server.host.is_lost or server.is_unloadable for server in servers)
+    return is_missing or all(server.known_position.lsn < newest.switch_lsn for server in servers)
 
 
 def _is_only_in_an_unusable_file(world: World) -> bool:

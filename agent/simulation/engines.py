@@ -65,7 +65,8 @@ def with_engine(plan: Plan, engine: EngineName) -> Plan:
     plan = replace(plan, runs_before=None)
     spec = replace(plan.spec, engine=engine.value, durability=Durability.ASYNC, is_strict=False)
     if engine is EngineName.REDIS:
-        return replace(plan, spec=spec, saves_every_s=rng.choice((None, 2.0, 10.0)), appends=rng.random() < 0.4)
+        plan = replace(plan, saves_every_s=rng.choice((None, 2.0, 10.0)), appends=rng.random() < 0.4)
+        return replace(plan, spec=replace(spec, keeps_confirmed_writes=rng.random() < 0.3 and spec.active_site is None))
     if rng.random() < 0.5:
         return replace(plan, spec=spec)
     # It has no port that the kernel fence could close.

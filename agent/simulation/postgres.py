@@ -113,6 +113,11 @@ class Database:
         return self.state is not ServiceState.DOWN
 
     @property
+    def streamed_writes(self) -> list[int]:
+        """The writes of a Redis replica that has received them since it started."""
+        return []
+
+    @property
     def can_write_wal(self) -> bool:
         return not self.is_full and self.stalled_since_s is None
 

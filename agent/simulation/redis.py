@@ -83,6 +83,10 @@ class RedisServer(Database):
         return super(RedisServer, self).can_write_wal and self.host.scheduler.now_s >= self.paused_until_s
 
     @property
+    def streamed_writes(self) -> list[int]:
+        return [] if self.received_s is None else self.log
+
+    @property
     def seems_active(self) -> bool | None:
         """Whether the role that was recorded for the watchdog is primary, or None if no role was recorded for this process."""
         if not self.is_running:

@@ -101,10 +101,19 @@ class Writes:
             self.acknowledged -= missing
             allowed_count = spec.max_lag_bytes + self.max_unreported
         if host.database.may_lose_data_on_restart:
+            self._check_confirmed_writes(host, missing)
             missing &= self._surviving_writes()
         self._last_primary = host
         if len(missing) > allowed_count:
             self._cluster.fail(NO_ACKNOWLEDGED_LOSS, f"{host.name} was promoted without {len(missing)} acknowledged writes")
+
+    def _check_confirmed_writes(self, host: Host, missing: set[int]) -> None:
+        """Check that, with `sync` for Redis, no replica has a write in memory that the new primary lacks. It may have confirmed that."""
+        for replica in self._cluster.members if self._cluster.plan.spec.keeps_confirmed_writes else ():
+            if replica is not self._last_primary and (lost := missing.intersection(replica.database.streamed_writes)):
+                self._cluster.fail(
+                    NO_ACKNOWLEDGED_LOSS, f"{host.name} was promoted without {len(lost)} writes that {replica.name} confirmed"
+                )
 
     def _surviving_writes(self) -> set[int]:
         """Return the writes that a Redis election must respect: those on the replicas that it saw, and in the last primary's file."""

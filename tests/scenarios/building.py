@@ -503,7 +503,7 @@ class SceneBuilder:
                 for flag in ("releases_lease", "saves_data", "pauses_clients", "isolated", "finish_recovery", "keeps_lease")
             },
             "keeps_files": False,
-            "successor": "",
+            "successor": raw_fields.get("successor", ""),
             "position": Position(*raw_fields["position"]) if "position" in raw_fields else None,
         }
         arguments = {f.name: defaults[f.name] for f in fields(command_type)}

@@ -80,7 +80,7 @@ def drill(
     if section.has_external_failover:
         may_lose_writes = warn_of_switchover(group_status(command.client, group))
     else:
-        may_lose_writes = kind is Drill.KILL and section.engine != "service" and section.durability != "sync"
+        may_lose_writes = kind is Drill.KILL and section.engine != "service" and section.replication != "sync"
     if kind is not Drill.RESTORE and not yes:
         _confirm(
             command, kind, "unlogged tables are emptied" * (section.engine == "postgres"), "recent writes can be lost" * may_lose_writes

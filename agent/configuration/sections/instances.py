@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from ipaddress import ip_address
 from pathlib import Path
-from typing import Annotated, ClassVar, Literal, Self
+from typing import Annotated, Literal, Self
 
 from pydantic import AfterValidator, Field, model_validator
 
@@ -28,8 +28,6 @@ class Instance(Section):
     """TCP port for clients."""
     published_port: Port | None = None
     """Port that other hosts connect to, if it differs from `port` (for example a container's published port)."""
-    sync_unsupported_reason: ClassVar[str] = ""
-    """The reason why the engine does not support `durability: sync`, or "" if it does."""
 
     @property
     def external_port(self) -> int | None:
@@ -214,10 +212,6 @@ class Redis(Instance):
     """A full resynchronisation that makes no progress for this long is restarted."""
     discovery: Discovery | None = None
     """Answer the clients that find the primary through Sentinel. Default: no Sentinel port."""
-    sync_unsupported_reason: ClassVar[str] = (
-        "sync is not supported because Redis acknowledges a write before any replica has it; use async (clients can reduce data "
-        "loss with WAIT)"
-    )
 
     @property
     def exclusive_directory(self) -> Path:

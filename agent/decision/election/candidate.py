@@ -10,6 +10,7 @@ from collections.abc import Container, Mapping
 from dataclasses import dataclass, replace
 from enum import StrEnum
 
+from agent.decision.election.confirmed_writes import doubt_about
 from agent.decision.election.fitness import differs, has_vip_link, unfit_members
 from agent.decision.election.quorum import is_fresh
 from agent.decision.engine_contract import Engine
@@ -99,6 +100,8 @@ def _rank_members(group: GroupSpec, record: LeaseRecord, members: Mapping[str, M
             objections[name] = _data_loss_objection(members[name], record) or _lag_objection(
                 _position(members[name]).lsn, best_position.lsn, group, record
             )
+        if not objections[name] and (doubt := doubt_about(members[name], group, record, members, engine, now)):
+            objections[name] = Objection(ObjectionKind.NOT_FINAL if doubt.is_brief else ObjectionKind.LAG, doubt.sentence)
     eligible = [members[name] for name in group.members if not objections[name]]
     objections |= {member.name: pending_reload_objection(member, eligible, best_position.lsn, record) for member in eligible}
     released_by = record.holder if record.state is LeaseState.VACATED else None

@@ -1,35 +1,87 @@
-"""Keeps an election from losing a write that only one Redis replica has. Pure.
+"""Keeps a failover from losing a write that only one Redis replica has. Pure.
 
-`WAIT 1` returns as soon as any replica has the write, and nothing records which. Only the final positions of all replicas show it.
+`WAIT 1` returns as soon as any replica has the write, and nothing records which. Only the final positions of all replicas show it. By
+default an election waits for them for a limited time. With `durability: sync`, it waits without a limit.
 """
 
 from __future__ import annotations
 
-from agent.decision.context import Context
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from agent.decision.election.quorum import is_fresh
+from agent.decision.engine_contract import Engine
+from agent.decision.group import GroupSpec
+from agent.decision.lease import LeaseRecord, LeaseState, Position
 from agent.decision.replication.divergence import EMPTY_POSITION
-from agent.decision.view import MemberView, ServiceState
-from agent.toolkit.instant import observer_elapsed_s
+from agent.decision.view import MemberView, ServiceState, View
+from agent.toolkit.instant import Instant, observer_elapsed_s
 
 
-def awaited_replicas(ctx: Context) -> list[str]:
+class Doubt(NamedTuple):
+    """Why a candidate may lack a confirmed write. `is_brief` if a running replica is about to report."""
+
+    sentence: str
+    is_brief: bool = False
+
+
+def awaited_replicas(view: View, order: tuple[str, ...]) -> list[str]:
     """Return the replicas that may have writes that this candidate lacks, and have yet to report their position or take their turn."""
-    assert ctx.record is not None
-    order = ctx.ranking.order
-    preferred = order[: order.index(ctx.view.node)]
-    position = ctx.view.service.position or EMPTY_POSITION
+    record = view.lease.record
+    assert record is not None
+    preferred = order[: order.index(view.node)]
     return [
         name
-        for name, member in ctx.view.members.items()
-        if name not in (ctx.view.node, ctx.record.holder) and _may_have_confirmed_writes(ctx, member)
-        if member.stopped_for_epoch != ctx.record.epoch or (name in preferred and (member.position or EMPTY_POSITION) > position)
+        for name, member in view.members.items()
+        if name not in (view.node, record.holder) and _was_recently_a_replica(view, member)
+        if member.stopped_for_epoch != record.epoch or (name in preferred and _position(member) > _position(view.members[view.node]))
     ]
 
 
-def _may_have_confirmed_writes(ctx: Context, member: MemberView) -> bool:
-    """Return whether the member was a running replica until shortly before the last write of the lease, for all that is known."""
-    candidacy = ctx.group.members.get(member.name)
-    observed_lease = ctx.view.lease.observed_lease
+def _was_recently_a_replica(view: View, member: MemberView) -> bool:
+    """Return whether the member may have been streaming until shortly before the last write of the lease."""
+    candidacy = view.group.members.get(member.name)
+    observed_lease = view.lease.observed_lease
     if candidacy is None or candidacy.is_in_standby_site or observed_lease is None:
         return False
     has_no_stream = member.state in (ServiceState.DOWN, ServiceState.CRASHED) or member.is_copying or member.diverged is not None
-    return not has_no_stream and observer_elapsed_s(member.heartbeat_at, observed_lease.since) <= ctx.group.terms.ttl_s
+    return not has_no_stream and observer_elapsed_s(member.heartbeat_at, observed_lease.since) <= view.group.terms.ttl_s
+
+
+def missing_replicas(group: GroupSpec, primary: str, members: Mapping[str, MemberView], now: Instant) -> Doubt | None:
+    """Return the doubt, in `sync`, if a member other than `primary` cannot tell which writes it has confirmed."""
+    others = (name for name in sorted(group.members) if name != primary) if group.keeps_confirmed_writes else ()
+    missing = [
+        name for name in others if not is_fresh(members.get(name), group.renew_s, now) or members[name].state is not ServiceState.STANDBY
+    ]
+    return (
+        Doubt(f"{' or '.join(missing)} may have confirmed writes, and is not a reachable replica (durability: sync)") if missing else None
+    )
+
+
+def doubt_about(
+    candidate: MemberView, group: GroupSpec, record: LeaseRecord, members: Mapping[str, MemberView], engine: Engine, now: Instant
+) -> Doubt | None:
+    """Return why the candidate may lack a confirmed write in `sync`, or None if it has them all."""
+    position = _position(candidate)
+    newest = record.newest_promotion
+    if not group.keeps_confirmed_writes or newest is None or _has_all_of_a_demoted_primary(position, record):
+        return None
+    if position.timeline < newest.timeline and position.lsn < newest.switch_lsn:
+        return Doubt(f"it lacks writes that {newest.node} had before its promotion (durability: sync)")
+    if missing := missing_replicas(group, newest.node, members, now):
+        return missing
+    replicas = [members[name] for name in sorted(group.members) if name != newest.node]
+    if unreported := [replica.name for replica in replicas if replica.stopped_for_epoch != record.epoch]:
+        return Doubt(f"waiting for the final position of {', '.join(unreported)}", is_brief=True)
+    ahead = [m.name for m in replicas if _position(m) > position and m.diverged is None and not engine.divergence(m, record)]
+    return Doubt(f"{ahead[0]} has later writes, which it may have confirmed (durability: sync)") if ahead else None
+
+
+def _has_all_of_a_demoted_primary(position: Position, record: LeaseRecord) -> bool:
+    end = record.final_position
+    return record.state is LeaseState.VACATED and record.lost_bytes == 0 and end is not None and position >= end
+
+
+def _position(member: MemberView) -> Position:
+    return member.position or EMPTY_POSITION

@@ -189,7 +189,9 @@ def takeover_due_at(ctx: Context) -> Instant | None:
     due_at = earliest.after(site_delay_s(ctx, ctx.view.node) + rank_delay_s)
     if ctx.engine.has_data and not ctx.engine.survives_a_crash:
         last_chance_at = free_since.after(ctx.group.terms.ttl_s + rank_delay_s)
-        return last_chance_at if observer_elapsed_s(due_at, last_chance_at) > 0 and awaited_replicas(ctx) else due_at
+        return (
+            last_chance_at if observer_elapsed_s(due_at, last_chance_at) > 0 and awaited_replicas(ctx.view, ctx.ranking.order) else due_at
+        )
     if not ctx.engine.has_data or candidate.has_enough_positions(ctx.group, record, ctx.view.members, free_since, ctx.now):
         return due_at
     return due_at.after(candidate.POSITION_WAIT_S)

@@ -12,7 +12,7 @@ from agent.toolkit.text import size_text
 def at_release(ctx: Context, heir: str | None) -> int | None:
     """Return `lost_bytes` for a release. Redis is demoted only once its successor has every write, even if it is then killed."""
     stop = completed_stop(ctx)
-    return 0 if stop is not None and stop.successor == heir and not ctx.engine.survives_a_crash else None
+    return 0 if stop is not None and stop.successor and heir in (None, stop.successor) else None
 
 
 def at_takeover(ctx: Context) -> int | None:

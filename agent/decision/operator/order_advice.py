@@ -223,7 +223,8 @@ def _best_member(ctx: Context, candidacies: Mapping[str, Candidacy]) -> str | No
         is_working = member.state in (ServiceState.PRIMARY, ServiceState.STANDBY) or not member.last_error
         is_newest = has_the_newest_data(ctx, member) or _has_the_newest_file(ctx, member)
         position = member.position or EMPTY_POSITION
-        is_current = position.timeline == newest.timeline and newest.lsn - position.lsn <= ctx.group.max_lag_bytes
+        max_lag_bytes = 0 if ctx.group.keeps_confirmed_writes else ctx.group.max_lag_bytes
+        is_current = position.timeline == newest.timeline and newest.lsn - position.lsn <= max_lag_bytes
         is_sync = ctx.record is not None and member.name in (ctx.record.sync_set or ())
         is_eligible = is_current and (is_sync or not _is_excluded(ctx, member.name))
         is_standby = member.state is ServiceState.STANDBY

@@ -102,7 +102,7 @@ class FailoverDrill(JobKind[Parameters, Results]):
         steps = self._steps(group, group.leader)
         results = Results(
             rto_objective_s=section.objectives.failover.rto,
-            rpo_objective_s=section.objectives.failover.rpo_s(section.durability),
+            rpo_objective_s=section.objectives.failover.rpo_s(section.replication),
             old_leader=group.leader,
             epoch=group.epoch or 0,
             version=next((member.agent_version for member in group.members if member.agent_version), ""),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 
 from agent.decision.lease import LeaseState
@@ -12,6 +13,7 @@ from agent.simulation.directed.redis import PROGRESS_AFTER_HEAL, expect_saved_wr
 from agent.simulation.directed.scenario import Scenario, Script, writes_lease
 from agent.simulation.directed.schedule import directed
 from agent.simulation.host import Host
+from agent.simulation.plan import Plan
 
 DEMOTION_STEPS = ("stop", "demote", "unpause")
 plan = partial(redis_plan, appends=False, max_lag_bytes=1000)
@@ -114,3 +116,52 @@ def only_a_slow_replica_has_the_last_writes(scenario: Scenario) -> Script:
     holder.kill_service("it was out of memory")
     scenario.reconnect(holder.name, [candidate.name])
     yield from expect_saved_writes(scenario, confirmed)
+
+
+def _sync_plan(seed: int) -> Plan:
+    base = redis_plan(seed, appends=False, saves_every_s=2.0, max_lag_bytes=1000)
+    return replace(base, spec=replace(base.spec, keeps_confirmed_writes=True))
+
+
+@directed("redis-confirmer-is-lost", plan=_sync_plan)
+def confirmer_is_cut_off_for_long(scenario: Scenario) -> Script:
+    """In `sync`, the only replica that has the last writes is cut off for 20 s when the primary crashes."""
+    yield from scenario.wait_until_stable()
+    holder, candidate, third = scenario.hosts_by_role()
+    scenario.partition(holder.name, [candidate.name])
+    yield 2.5
+    confirmed = set(third.database.log)
+    scenario.isolate(third)
+    holder.kill_service("it was out of memory")
+    scenario.reconnect(holder.name, [candidate.name])
+    yield 20.0
+    scenario.reconnect(third.name, scenario.world.hosts)
+    yield from expect_saved_writes(scenario, confirmed)
+
+
+@directed("redis-restarts-without-its-confirmer", plan=_sync_plan)
+def primary_restarts_from_its_dump(scenario: Scenario) -> Script:
+    """In `sync`, the primary restarts from a dump that is newer than its confirmer's last heartbeat, but lacks the last writes."""
+    yield from scenario.wait_until_stable()
+    holder, candidate, third = scenario.hosts_by_role()
+    scenario.partition(holder.name, [candidate.name])
+    candidate.kill_agent(restart_s=25.0)
+    third.kill_agent(restart_s=25.0)
+    yield 6.0
+    yield from scenario.wait_until(lambda: 1.0 < scenario.world.now_s % 2.0 < 1.5)
+    confirmed = set(third.database.log)
+    holder.kill_service("it was out of memory")
+    yield 20.0
+    scenario.reconnect(holder.name, [candidate.name])
+    yield from expect_saved_writes(scenario, confirmed)
+
+
+@directed("redis-sync-switchover", plan=_sync_plan)
+def switchover_needs_no_third_member(scenario: Scenario) -> Script:
+    """In `sync`, a switchover succeeds while a replica is down, because the demoted primary's final position is known."""
+    yield from scenario.wait_until_stable()
+    holder, candidate, third = scenario.hosts_by_role()
+    third.power_off()
+    yield 5.0
+    scenario.submit_request(IntentKind.SWITCHOVER, candidate.name)
+    yield from scenario.expect_other_primary(holder, "the successor waits for a replica that cannot have more", within_s=4.0)

@@ -124,7 +124,19 @@ def redis_fence_forgets_position() -> Patch:
 @mutant("redis-slow-confirmer-ignored", violates="no-acknowledged-loss", schedule="redis-confirmer-is-slow")
 def redis_election_awaits_no_replica() -> Patch:
     """A replica is promoted before another one, which may have more data, has reported its final position."""
-    return patch_everywhere(confirmed_writes.awaited_replicas, lambda _ctx: [])
+    return patch_everywhere(confirmed_writes.awaited_replicas, lambda _view, _order: [])
+
+
+@mutant("redis-sync-ignores-a-lost-replica", violates="no-acknowledged-loss", schedule="redis-confirmer-is-lost")
+def redis_sync_elects_without_every_position() -> Patch:
+    """In `sync`, a replica is elected although another one may have later writes."""
+    return always_returns(confirmed_writes.doubt_about, value=None)
+
+
+@mutant("redis-sync-restarts-alone", violates="no-acknowledged-loss", schedule="redis-restarts-without-its-confirmer")
+def redis_sync_promotes_a_restarted_primary() -> Patch:
+    """In `sync`, a restarted primary is promoted although an unreachable replica may have later writes."""
+    return patch_member(Context, "_unchecked_loss", lambda _ctx, _record: None)
 
 
 @mutant("redis-demoted-comes-last", violates="no-acknowledged-loss", schedule="redis-successor-dies")

@@ -26,7 +26,7 @@ export function showGroup(group, changes, status, isInBanner) {
   const card = cardOf(group);
   const part = (name) => card.querySelector(`.${name}`);
   const verdict = verdictOf(group);
-  const subtitle = [group.engine, group.engine === "service" ? "" : `${group.durability} replication`].filter(Boolean).join(" · ");
+  const subtitle = [group.engine, group.engine === "service" ? "" : `${group.engine === "redis" ? "async" : group.durability} replication`].filter(Boolean).join(" · ");
   card.dataset.level = verdict.level;
   show(card.querySelector("h2"), [verdict.level, subtitle], () => [
     symbol(verdict.level), element("span", group.name), element("span", subtitle, "small"),

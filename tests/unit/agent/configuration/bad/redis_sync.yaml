@@ -1,10 +1,13 @@
 coordination:
-  local: {path: /var/lib/quorate/coordination.sqlite}
+  consul: {sites: {east: {url: "http://192.0.2.11:8500"}, west: {url: "http://198.51.100.11:8500"}}}
+api: {peer_key_file: /etc/quorate/peer.key, tokens_file: /etc/quorate/tokens.yaml}
 nodes:
-  r1: {api: 127.0.0.1:8481}
+  r1: {address: 192.0.2.11, site: east, api: "192.0.2.11:8480"}
+  r2: {address: 198.51.100.11, site: west, api: "198.51.100.11:8480"}
 groups:
   cache:
     engine: redis
-    members: {r1: {}}
+    members: {r1: {}, r2: {}}
     durability: sync
+    sites: {first: east}
     redis: {data_dir: /srv/r1, config_file: /etc/redis.conf}

@@ -7,6 +7,7 @@ expires by itself, and is no fence. If the new role cannot be verified, the serv
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 
@@ -21,6 +22,8 @@ from actions.redis.session import RedisSession, SpareSession
 from agent.toolkit.text import size_text
 from agent.toolkit.threads import in_thread
 
+PAUSE_FILE = "quorate.paused"
+"""Exists from before a demotion's pause until the next `stay_ready`, which ends the pause of an agent that has died."""
 DEMOTION = (
     ("CONFIG", "SET", "replica-read-only", "yes"),
     ("CLIENT", "KILL", "TYPE", "normal"),
@@ -53,8 +56,8 @@ class Demote(RedisAction[int]):
 
     async def _apply(self, guard: Guard) -> int:
         await guard.step("stop")
-        await in_thread(files.seal, self.instance.config_file)
         async with self._spare.lent(self.instance.query_timeout_s) as session:
+            await in_thread(_prepare_files, self.instance)
             try:
                 offset = await self._catch_up(session)
                 await guard.step("demote")
@@ -95,3 +98,21 @@ class Demote(RedisAction[int]):
         await in_thread(files.record_role, self.instance.data_dir, files.STANDBY, server)
         await session.execute("CLIENT", "UNPAUSE")
         return int(info["master_repl_offset"])
+
+
+def _prepare_files(instance: RedisInstance) -> None:
+    files.seal(instance.config_file)
+    with contextlib.suppress(ActionError, OSError):  # a full disk may be the reason for the switchover
+        files.replace(instance.data_dir / PAUSE_FILE, "", durable=False)
+
+
+async def stay_ready(instance: RedisInstance, spare: SpareSession) -> None:
+    """Keep the connection for a demotion open, and end any pause that one has left. A demotion holds the connection until it is over."""
+    pause_file = instance.data_dir / PAUSE_FILE
+    with contextlib.suppress(ActionError, OSError):
+        async with asyncio.timeout(instance.query_timeout_s):
+            was_paused = await in_thread(pause_file.exists)
+            async with spare.lent(instance.query_timeout_s) as session:
+                if was_paused:
+                    await session.execute("CLIENT", "UNPAUSE")
+                    await in_thread(pause_file.unlink)

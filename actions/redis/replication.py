@@ -261,8 +261,6 @@ class Promote(RedisAction[HistoryEntry]):
         lag_s = self.instance.min_replicas_max_lag_s
         min_replicas_settings = () if min_replicas is None else ("min-replicas-to-write", min_replicas, "min-replicas-max-lag", lag_s)
         await session.execute("CONFIG", "SET", *min_replicas_settings, "repl-backlog-ttl", 0)
-        with contextlib.suppress(RedisRefused):
-            await session.execute("CLIENT", "UNPAUSE")  # an agent may have died during a demotion
         # Without persistence, a restart would load an old snapshot as if it were current.
         if info["aof_enabled"] == "0" and not await read_setting(session, "save"):
             await in_thread(files.set_snapshot_aside, self.instance.data_dir / await read_setting(session, "dbfilename"))

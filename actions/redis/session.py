@@ -78,11 +78,6 @@ class SpareSession:
                 await self.close()
                 raise
 
-    async def keep_open(self, timeout_s: float) -> None:
-        with suppress(ActionError):
-            async with self.lent(timeout_s):
-                pass
-
     async def _responding(self, timeout_s: float) -> RedisSession:
         try:
             async with asyncio.timeout(timeout_s):

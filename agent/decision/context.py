@@ -673,7 +673,16 @@ class Context:
 
     def is_ready_successor(self, name: str) -> bool:
         """Return whether a planned change of leader to this candidate may begin now."""
-        return not self.awaits_tests and name not in self.unfit and candidate.is_ready_for_switchover(self.view, name)
+        is_ready = not self.awaits_tests and name not in self.unfit and self.knows_the_timeline(name)
+        return is_ready and candidate.is_ready_for_switchover(self.view, name)
+
+    def knows_the_timeline(self, name: str) -> bool:
+        """Return False for a Redis replica that has yet to report this primary's timeline. It can ask only a running primary for that."""
+        own = self.view.service.position
+        member = self.view.members.get(name)
+        if self.engine.survives_a_crash or not self.engine.has_data or own is None or member is None:
+            return True
+        return member.position is not None and member.position.timeline == own.timeline
 
     # -------------------------------------------------------------- following the leader
 

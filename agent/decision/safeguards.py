@@ -197,7 +197,7 @@ def demotion_successor(ctx: Context, cause: str) -> str:
     last = ctx.view.outcomes.get(StopService.stored_as)
     if last is not None and not last.ok and (last.command.epoch, cast("StopService", last.command).cause) == (ctx.held_lease.epoch, cause):
         return ""
-    members = (ctx.view.members[name] for name in ctx.forecast_ranking.order)
+    members = (ctx.view.members[name] for name in ctx.forecast_ranking.order if ctx.knows_the_timeline(name))
     return next((member.name for member in members if member.receiving and not member.is_shutting_down), "")
 
 

@@ -142,6 +142,7 @@ def _freshness_limits(ctx: Context) -> list[TimeLimit]:
     fresh_s = FRESH_PERIODS * renew_s
     limits: list[TimeLimit] = [
         (ctx.view.coordination.last_read_at, UNREACHABLE_AFTER_PERIODS * renew_s),
+        (ctx.view.coordination.connected_since, fresh_s),
         (ctx.memory.debts_seen_at, patience_s),
     ]
     for member in ctx.view.members.values():

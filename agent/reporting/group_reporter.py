@@ -395,6 +395,8 @@ class GroupReporter:
         position = view.service.position
         is_first = takeover.previous_leader is None
         lost = 0 if is_first and command.sync_names is not None else self._lost_bytes(view)
+        if takeover.lost_bytes is not None:
+            lost = max(takeover.lost_bytes, lost or 0)
         return HistoryEntry(
             epoch=command.epoch,
             leader=view.node,
@@ -404,7 +406,7 @@ class GroupReporter:
             ended_wall_s=0.0,
             duration_s=0.0,
             timeline=None if position is None else position.timeline,
-            lost_bytes=(takeover.lost_bytes or lost) if takeover.order is None else _order_loss_bytes(takeover.order, lost),
+            lost_bytes=lost if takeover.order is None else _order_loss_bytes(takeover.order, lost),
             sentence=f"{takeover.sentence}{self.drill_note()}",
             steps=() if is_first else self._timeline.steps(start),
             moved_to=takeover.moved_to,

@@ -268,6 +268,7 @@ class SimulatedRedisAdapter(SimulatedService):
     _stopped_at: Position | None = None
     """The position at which it was stopped cleanly, until it runs again."""
     _is_promoting = False
+    _has_ended_old_pause = False
     _last_recorded_s = -RECORD_INTERVAL_S
     _last_primary_position: Position | None = None
     _start_error = ""
@@ -275,6 +276,10 @@ class SimulatedRedisAdapter(SimulatedService):
 
     async def read(self, timeout_s: float) -> ServiceView:
         view = await super().read(timeout_s)
+        if not self._has_ended_old_pause and view.state is not ServiceState.HUNG:
+            self._has_ended_old_pause = True
+            assert isinstance(self._database, RedisServer)
+            self._database.paused_until_s = 0.0
         if view.state is ServiceState.STANDBY and not self._is_promoting:
             self._record_role(ServiceState.STANDBY)
         self._record_position()
@@ -342,7 +347,7 @@ class SimulatedRedisAdapter(SimulatedService):
         return self._stopped_at
 
     async def hand_over(self, successor: str, withdraw: Callable[[], Awaitable[None]], guard: Guard) -> Position | None:
-        """Block writes, and demote the primary if the successor catches up. The pause outlasts an agent that dies, and then expires."""
+        """Block writes, and demote the primary if the successor catches up. If the agent dies, the next one ends the pause."""
         await guard.step("stop")
         server = self._require_running()
         assert isinstance(server, RedisServer)
@@ -402,8 +407,6 @@ class SimulatedRedisAdapter(SimulatedService):
         """Promote the server, which must have no upstream. The new role is recorded for the watchdog first."""
         if database.upstream is not None:
             raise ActionError("it is still replicating, so it was not promoted")
-        assert isinstance(database, RedisServer)
-        database.paused_until_s = 0.0
         self._record_role(ServiceState.PRIMARY)
         self._is_promoting = True
         try:

@@ -375,7 +375,8 @@ class Lab:
         holder = self.observer.holder
         if holder is None or holder.state != "held" or not self.all_streaming():
             return False
-        needs_sync_standby = self.scenario.group.get("durability") == "sync" and len(self.scenario.members) > 1
+        scenario = self.scenario
+        needs_sync_standby = scenario.engine == "postgres" and scenario.group.get("durability") == "sync" and len(scenario.members) > 1
         return bool(self.observer.sync_set) or not needs_sync_standby
 
     def has_recovered(self, since_ns: int) -> bool:

@@ -7,6 +7,7 @@ from agent.decision.conditions import may_unseal
 from agent.decision.context import INTENT_TIMEOUT_S, REPLAY_WAIT_S, Context
 from agent.decision.election.candidate import ObjectionKind, has_replay_backlog, missing_logical_slots, needs_only_sync_set
 from agent.decision.election.fitness import late_testers
+from agent.decision.election.quorum import FRESH_PERIODS
 from agent.decision.operator import handover_loss
 from agent.decision.safeguards import resume_refusal, switchover_failure, switchover_target
 from agent.decision.view import Intent, IntentKind, ServiceState
@@ -114,7 +115,7 @@ def _evaluate_switchover(ctx: Context, intent: Intent) -> tuple[IntentOutcome, s
     if ctx.state is ServiceState.PRIMARY and (failure := switchover_failure(ctx)):
         return IntentOutcome.REFUSED, f"{failure}. {ctx.view.node} is still the primary. See: quorate status {ctx.group.name}"
     if ctx.state is ServiceState.PRIMARY and switchover_target(ctx) is None and ctx.target_awaiting_sync is None:
-        if ctx.awaits_tests:
+        if ctx.awaits_tests or _awaits_heartbeats(ctx):
             return None
         obstacle = _passing_obstacle(ctx, intent)
         if not obstacle or observer_elapsed_s(intent.seen_at, ctx.now) >= REPLAY_WAIT_S:
@@ -122,14 +123,23 @@ def _evaluate_switchover(ctx: Context, intent: Intent) -> tuple[IntentOutcome, s
     return None
 
 
+def _awaits_heartbeats(ctx: Context) -> bool:
+    """Return whether this agent has only just started or reconnected, so that a member which seems unreachable may not be."""
+    since = ctx.view.coordination.connected_since
+    is_new = since is not None and observer_elapsed_s(since, ctx.now) < FRESH_PERIODS * ctx.group.renew_s
+    return is_new and any(objection.kind is ObjectionKind.NOT_HEARD for objection in ctx.forecast_ranking.objections.values())
+
+
 def _passing_obstacle(ctx: Context, intent: Intent) -> str:
-    """Return a message if a suitable standby lacks only the replay of its WAL or a logical slot, or else an empty string."""
+    """Return a message if a suitable standby lacks only the timeline, the replay of its WAL or a logical slot, or else an empty string."""
     joins_the_sync_set = intent.node is not None and needs_only_sync_set(intent.node, ctx.forecast_ranking, ctx.view.service.replicas)
     for name, member in sorted(ctx.view.members.items()):
         if intent.node not in (None, name) or not (joins_the_sync_set or name in ctx.forecast_ranking.order):
             continue
         if name in ctx.unfit:
             continue
+        if not ctx.knows_the_timeline(name):
+            return f"{name} has not replicated from {ctx.view.node} since its promotion. See: quorate status {ctx.group.name}"
         if slots := missing_logical_slots(ctx.view.service.logical_slots, member):
             lack = f"{name} has no usable copy of the logical replication slot {slots[0]} yet, so the slot would be lost"
             return f"{lack}. Check that its consumer is running, and see the server log on {name}"

@@ -17,7 +17,7 @@ from actions.base import ActionAbandoned, ActionError, CancellableWait, Guard
 from actions.instance_process import runs_old_binary
 from actions.redis import files
 from actions.redis.certificates import CertificateRenewal
-from actions.redis.demotion import Demote, Successor
+from actions.redis.demotion import Demote, Successor, stay_ready
 from actions.redis.diverged_files import keep_files
 from actions.redis.files import HistoryEntry
 from actions.redis.instance import LOOPBACK, NO_UPSTREAM, Address, RedisInstance, Upstream
@@ -150,7 +150,7 @@ class RedisAdapter:
 
     async def _examine(self) -> None:
         if self._is_responding:
-            await self._spare.keep_open(self._instance.query_timeout_s)
+            await stay_ready(self._instance, self._spare)
             await self.read_inventory()
 
     async def read_inventory(self) -> Inventory | None:

@@ -362,7 +362,7 @@ async def test_every_rejoin_is_a_full_synchronisation(redis1: RedisMember, redis
     leader, replica = await start_replication(redis1, redis2)
 
     async def hang(_guard: object) -> None:
-        os.kill(replica.main_pid(), signal.SIGSTOP)
+        os.kill(find_server(redis2.instance.data_dir).pid, signal.SIGSTOP)
 
     for mode, prepare in zip((*RejoinMode, RejoinMode.COPY), (replica.seal, replica.stop_receiving, replica.stop, hang), strict=True):
         await redis2.ask("CONFIG", "SET", "replica-read-only", "no")

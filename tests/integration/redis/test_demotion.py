@@ -8,7 +8,7 @@ from contextlib import AsyncExitStack
 
 import pytest
 
-from actions.base import ActionError, Guard
+from actions.base import ActionError
 from actions.redis.catch_up import PAUSE_MS
 from actions.redis.demotion import SuccessorBehind
 from actions.redis.instance import LOOPBACK, Address
@@ -99,15 +99,21 @@ async def test_primary_that_refuses_the_demotion_is_killed(pair: Pair, redis1: R
     assert (await pair[1].stop_receiving(redis2.guard)).lsn >= final.lsn
 
 
-async def test_promotion_ends_the_pause_of_an_interrupted_demotion(pair: Pair, redis1: RedisMember) -> None:
-    async def die_before_the_last_step(step: str) -> None:
-        if step == "unpause":
-            raise asyncio.CancelledError
+async def test_restarted_agent_ends_the_pause_of_an_interrupted_demotion(pair: Pair, redis1: RedisMember, redis2: RedisMember) -> None:
+    async def die() -> None:
+        raise asyncio.CancelledError
 
     with pytest.raises(asyncio.CancelledError):
-        await pair[0].hand_over("n2", no_route, Guard(lambda: None, die_before_the_last_step))
-    await pair[0].promote(None, (), redis1.guard)
-    assert await asyncio.wait_for(redis1.ask("INCR", "a"), BEFORE_THE_PAUSE_ENDS_S) == 2
+        await pair[0].hand_over("n2", die, redis1.guard)
+    write = asyncio.ensure_future(redis1.ask("INCR", "a"))
+    await redis1.wait_for_info(blocked_clients="1")
+    restarted = make_adapter(redis1, redis2)
+    await restarted.read(WAIT_LIMIT_S)
+    restarted.start_upkeep()
+    try:
+        assert await asyncio.wait_for(write, BEFORE_THE_PAUSE_ENDS_S) == 2
+    finally:
+        await restarted.close()
 
 
 async def test_exhausted_maxclients_is_reported_and_prevents_no_demotion(pair: Pair, redis1: RedisMember) -> None:

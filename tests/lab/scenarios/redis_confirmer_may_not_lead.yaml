@@ -16,5 +16,4 @@ steps:
   - {wait: 0s, host: h2, shell: nft delete table inet lag}
   - {wait: 12s, host: h2, shell: "obey 'quorate failover main --to h3*' --accept-data-loss"}
   - {wait: 2s, host: h2, shell: "eventually led_by h3 main"}
-until: 1s
 expect: {outage_s_min: 12, acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 1}

@@ -14,6 +14,6 @@ steps:
       redis EVAL "for i = 1, 1000 do redis.call('SET', 'padding' .. i, i) end" 0
       eventually prints True status "'1 more standby' in readiness['sentence'] and not readiness['is_ready']"
       quorate switchover main --to h2 --yes
-  - {after: whole, host: h2, shell: "redis INFO stats | grep sync_full:0; recorded switchover 'entry[\"lost_bytes\"] == 0'"}
+  - {after: whole, host: h2, shell: "redis INFO stats | grep sync_full:0; eventually recorded switchover 'entry[\"lost_bytes\"] == 0'"}
 until: whole
 expect: {outage_s_max: 1.5, acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 1}

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from functools import partial
 
+from actions.base import ActionError
 from agent.decision.group import Durability
 from agent.decision.lease import LeaseState
 from agent.decision.operator.order import OrderKind, OrderRequest
@@ -182,19 +183,21 @@ def one_damaged_file_is_repaired(scenario: Scenario) -> Script:
 
 @directed("best-replica-is-slow", plan=partial(redis_plan, appends=False))
 def replica_with_most_data_reports_late(scenario: Scenario) -> Script:
-    """The primary's host dies with its data. The only current replica is slow to report its final position."""
+    """The primary's host dies with its data. The only current replica reports its final position after more than a ttl."""
     yield from scenario.wait_until_stable()
     holder, candidate, third = scenario.hosts_by_role()
     scenario.partition(holder.name, [third.name])
     yield 15.0
 
-    def stall(host: Host) -> None:
-        if host is candidate:
-            host.disk.stalled_until_s = scenario.world.now_s + 2.0
+    works_again_s = scenario.world.now_s + 13.0
 
-    scenario.at_step("StopReceiving", "stop_receiving", stall)
+    def fail(host: Host) -> None:
+        if host is candidate and scenario.world.now_s < works_again_s:
+            raise ActionError("it has no free connection")
+
+    scenario.at_step("StopReceiving", "stop_receiving", fail)
     holder.power_off()
-    yield from scenario.expect_other_primary(holder, "no replica was promoted")
+    yield from scenario.expect_other_primary(holder, "no replica was promoted", within_s=30.0)
 
 
 @directed("redis-crashes-in-a-recovery", plan=append_only_plan)

@@ -53,7 +53,7 @@ def switchover_trusts_a_lower_bound() -> Patch:
 @mutant("redis-switchover-accepts-lag", violates="no-acknowledged-loss", schedule="redis-switchover-stalls")
 def redis_switchover_accepts_lag() -> Patch:
     """A Redis primary stops for a switchover whether or not the target has its last writes."""
-    return patch_member(SimulatedRedisAdapter, "hand_over", lambda adapter, _successor, guard: adapter.stop(guard))
+    return patch_member(SimulatedRedisAdapter, "hand_over", lambda adapter, _successor, _withdraw, guard: adapter.stop(guard))
 
 
 @mutant("failed-switchover-stays-pending", violates="progress-after-heal", schedule="redis-switchover-stalls")

@@ -123,8 +123,10 @@ class Follow(RedisAction[None]):
             info = await session.info()
             if info["role"] != "slave":
                 raise ActionError(f"cannot follow {self.upstream.node}: the local Redis is a primary")
+            was_demoted = False
             if not self._is_replicating(info):
                 await guard.step("follow")
+                was_demoted = _TITLE_TIMELINE.search(await read_setting(session, TITLE_SETTING)) is not None
                 await session.execute(
                     "REPLICAOF", *NO_UPSTREAM
                 )  # changing the credentials during a handshake would hang it for repl-timeout
@@ -138,6 +140,8 @@ class Follow(RedisAction[None]):
             await _record_standby_role(instance)
             async with guard.wait.scope():
                 await Polling(None, POLL_S).until(self.is_done)
+            if was_demoted:
+                return  # its restart may follow, to apply an edit of the file or to discard changes that are only in memory
             with contextlib.suppress(RedisRefused):  # It is loading, or only the agent may write the file. The file is sealed either way.
                 await session.execute("CONFIG", "REWRITE")
 

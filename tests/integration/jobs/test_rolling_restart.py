@@ -263,6 +263,7 @@ async def test_redis_restart_stops_before_it_discards_users_or_settings(tmp_path
 
             async def attempt() -> str:
                 actual_code, output, errors = await run_quorate(group, "restart", "cache", "--all", *options, "--output", "json")
+                assert output, errors
                 outcome = json.loads(output)["outcome"]
                 assert (outcome, actual_code) in (("refused", 1), ("failed" if code else "succeeded", code)), output + errors
                 return "" if outcome == "refused" else output

@@ -70,7 +70,10 @@ async def test_demoted_primary_follows_its_successor_without_a_copy(pair: Pair, 
     assert (await replica.stop_receiving(redis2.guard)).lsn == final.lsn
     await replica.promote(None, (), redis2.guard)
     await redis2.ask("SET", "b", "2")
+    with redis1.instance.config_file.open("a") as file:
+        file.write("timeout 900\n")
     await primary.follow("n2", redis1.guard)
+    assert "timeout 900" in redis1.instance.config_file.read_text(), "an edit must survive until the restart that applies it"
     await eventually_async(lambda: redis1.ask("GET", "b"))
     assert (await redis1.ask("GET", "a"), (await redis2.info())["sync_full"], find_server(redis1.instance.data_dir)) == ("1", "0", process)
 

@@ -59,6 +59,7 @@ from actions.postgres.session import PostgresSession
 from actions.postgres.settings import NO_TARGET, read_recovery_status
 from agent.toolkit.polling import Polling
 from agent.toolkit.threads import in_thread
+from agent.watchdog.process import is_alive
 
 KILL_BUDGET_S = 5.0
 ISOLATED = "quorate.isolated"
@@ -369,22 +370,36 @@ class Stop(PostgresAction[OfflineFacts]):
             return True
         try:
             async with asyncio.timeout(self.instance.stop_timeout_s):
-                await Polling(None, POLL_S).until(lambda: in_thread(_is_shut_down, postmaster, data_dir, unrelated_pids))
+                await Polling(None, POLL_S).until(lambda: in_thread(lambda: is_shut_down(data_dir) or not is_alive(postmaster)))
+                await self._wait_until_sent(unrelated_pids)
         except TimeoutError:
             return False
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(EXIT_GRACE_S):
-                await wait_until_gone(data_dir, unrelated_pids)
+                await self._wait_for_exit(postmaster, unrelated_pids)
         return True
 
+    async def _wait_until_sent(self, unrelated_pids: frozenset[int]) -> None:
+        """Wait for the WAL senders after a completed shutdown, and otherwise for every process.
 
-def _is_shut_down(postmaster: Process, data_dir: Path, unrelated_pids: frozenset[int]) -> bool:
-    """Return whether the data is complete and has been sent to every standby, even if some processes are still running."""
-    is_complete = is_shut_down(data_dir)
-    if not is_complete and identify_process(postmaster.pid) == postmaster:
-        return False  # without a scan of all processes, which would compete with the shutdown
-    remaining = [pid for pid in processes_of(data_dir) if pid not in unrelated_pids]
-    return not remaining or (is_complete and not any(": walsender" in process_title(pid) for pid in remaining))
+        The processes are listed once, because that competes with the shutdown. So does pg_controldata, whose result is kept for later.
+        """
+        data_dir = self.instance.data_dir
+        if not await in_thread(is_shut_down, data_dir):
+            await wait_until_gone(data_dir, unrelated_pids)
+            return
+        senders = await in_thread(_wal_senders, data_dir)
+        with contextlib.suppress(ActionError):
+            await read_offline(self.instance)
+        await Polling(None, POLL_S).until(lambda: not any(map(is_alive, senders)))
+
+    async def _wait_for_exit(self, postmaster: Process, unrelated_pids: frozenset[int]) -> None:
+        del postmaster
+        await wait_until_gone(self.instance.data_dir, unrelated_pids)
+
+
+def _wal_senders(data_dir: Path) -> list[Process]:
+    return list(filter(None, (identify_process(pid) for pid in processes_of(data_dir) if ": walsender" in process_title(pid))))
 
 
 async def flush(session: PostgresSession, timeout_s: float) -> None:

@@ -42,6 +42,8 @@ class CommitWaits:
         """Configure the standbys that commits wait for."""
         checkpointer, previous = (await session.rows(_STATE_QUERY))[0]
         was_proven = self._proven == (checkpointer, previous)
+        if was_proven and previous == sync_setting(names) and not self._instance.keeps_logical_slots:
+            return  # a prepared promotion needs no reload
         self._proven = None
         self._change_count += 1
         async with self._lock:

@@ -181,15 +181,34 @@ class StartService(Command, resource=Resource.SERVICE):
     finish_recovery: bool = False
 
 
+@dataclass(frozen=True, slots=True)
 class StopReceiving(Command, resource=Resource.SERVICE):
     """Stop replicating from any earlier epoch and read the final position, which is valid for an election in `epoch`."""
+
+    awaits_stream_end: bool = False
+    """Whether the upstream is still sending its last WAL. Nothing is changed unless the stream ends soon."""
 
 
 @dataclass(frozen=True, slots=True)
 class FollowLeader(Command, resource=Resource.SERVICE):
-    """Replicate from `leader` as its standby in this epoch."""
+    """Replicate from `leader` as its standby in this epoch. In a switchover, that may be the leader's successor."""
 
     leader: str
+
+
+@dataclass(frozen=True, slots=True)
+class FetchWal(Command, resource=Resource.SERVICE):
+    """Before a promotion, replicate from the standby `source` until `lsn` has been received, for a short time at most."""
+
+    source: str
+    lsn: int
+
+
+@dataclass(frozen=True, slots=True)
+class PreparePromotion(Command, resource=Resource.SERVICE):
+    """Give a standby the slots and `sync_names` that its promotion will need, or undo that with None. The standby stays read-only."""
+
+    sync_names: tuple[str, ...] | None
 
 
 class RejoinMode(StrEnum):

@@ -26,6 +26,7 @@ from agent.decision.command import (
     WriteReceipt,
 )
 from agent.decision.context import BACKOFF_S, Context
+from agent.decision.election import handover
 from agent.decision.election.candidate import ObjectionKind
 from agent.decision.election.quorum import FRESH_PERIODS, is_fresh
 from agent.decision.election.succession import (
@@ -35,7 +36,7 @@ from agent.decision.election.succession import (
     is_takeover_due,
     unreachable_members,
 )
-from agent.decision.engine_contract import RejoinStep
+from agent.decision.engine_contract import RejoinStep, has_durable_data
 from agent.decision.group import FenceLayer
 from agent.decision.lease import LeaseState
 from agent.decision.replication.divergence import keeps_failing_to_start
@@ -584,7 +585,7 @@ def is_under_operator_control(ctx: Context) -> bool:
     """
     request = ctx.pause_intent
     is_resuming = request is not None and request.kind is IntentKind.RESUME and not safeguards.resume_refusal(ctx)
-    return ctx.is_lease_suspended and is_paused(ctx) and not is_resuming and ctx.engine.has_data and ctx.engine.survives_a_crash
+    return ctx.is_lease_suspended and is_paused(ctx) and not is_resuming and has_durable_data(ctx.engine)
 
 
 def may_unseal(ctx: Context) -> bool:
@@ -608,7 +609,8 @@ def must_stop_receiving(ctx: Context) -> bool:
         needs_final_position = ctx.engine.survives_a_crash and (ctx.data_loss is not None or ctx.keeps_sync_set)
         may_be_replaying = needs_final_position and service.stopped_for_epoch is None and not is_paused(ctx)
         return service.upstream is not None or service.receiving or may_be_replaying
-    return ctx.engine.has_data and ctx.is_lease_free and ctx.record is not None and ctx.view.service.stopped_for_epoch != ctx.record.epoch
+    is_due = ctx.is_lease_free or handover.awaits_last_wal(ctx)
+    return ctx.engine.has_data and is_due and ctx.record is not None and ctx.view.service.stopped_for_epoch != ctx.record.epoch
 
 
 def may_be_overwritten(ctx: Context) -> bool:
@@ -651,7 +653,7 @@ def _waits_for_a_promotion(ctx: Context) -> bool:
 
     In strict mode it does not wait, because the new primary's commits may need it.
     """
-    last_fence = ctx.view.outcomes.get(FenceService.stored_as)
+    last_fence = ctx.last_fence
     if last_fence is None or observer_elapsed_s(last_fence.ended_at, ctx.now) >= PROMOTION_WAIT_S:
         return False
     if ctx.record is None or ctx.group.is_strict or not ctx.engine.survives_a_crash:
@@ -690,7 +692,9 @@ def is_service_busy(ctx: Context) -> bool:
 
 
 def _is_obsolete_follow(ctx: Context, command: Command) -> bool:
-    return isinstance(command, FollowLeader) and (ctx.record is None or ctx.record.holder != command.leader or ctx.is_lease_free)
+    if not isinstance(command, FollowLeader) or command.leader == handover.successor_of(ctx):
+        return False
+    return ctx.record is None or ctx.record.holder != command.leader or ctx.is_lease_free
 
 
 def _has_a_leader(ctx: Context) -> bool:

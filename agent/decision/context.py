@@ -12,7 +12,7 @@ from agent.decision.election import candidate, confirmed_writes, cooldown, fitne
 from agent.decision.election.candidate import Ranking
 from agent.decision.election.cooldown import Cooldown
 from agent.decision.election.veto import Veto
-from agent.decision.engine_contract import Engine, Loss, RejoinStep
+from agent.decision.engine_contract import Engine, Loss, RejoinStep, has_durable_data
 from agent.decision.findings import Finding
 from agent.decision.group import FenceLayer, GroupSpec
 from agent.decision.lease import MAX_DEBTS, CountedVote, Debt, HeldLease, LeaseRecord, LeaseState, Override, is_expired, is_same_boot
@@ -21,7 +21,7 @@ from agent.decision.once import once
 from agent.decision.operator.order import Divergence, OpenOrder
 from agent.decision.replication import acknowledged, divergence, durability
 from agent.decision.replication.durability import SyncPlan, SyncWait
-from agent.decision.view import Intent, IntentKind, MemberView, Replica, ServiceState, View
+from agent.decision.view import Intent, IntentKind, MemberView, Outcome, Replica, ServiceState, View
 from agent.toolkit.instant import Instant, has_passed, observer_elapsed_s
 
 UNREACHABLE_AFTER_PERIODS = 3
@@ -58,6 +58,7 @@ MEMORY_INDEPENDENT_PROPERTIES = frozenset(
         "is_past_deadline",
         "is_site_active",
         "is_voted_out",
+        "last_fence",
         "lease_unchanged_s",
         "may_be_writable",
         "missing_fences",
@@ -218,12 +219,32 @@ class Context:
         """Return whether the local service accepts writes or might, which includes a promotion that is in progress."""
         return self.in_flight(PromoteService) or self.state not in (ServiceState.DOWN, ServiceState.STANDBY)
 
+    @once
+    def last_fence(self) -> Outcome | None:
+        """Return the outcome of the last fence, or of a later stop in which a sealed primary completed its shutdown.
+
+        Such a stop counts as a fence: it has verified that no process can write, and any restart is read-only.
+        """
+        fence = self.view.outcomes.get(FenceService.stored_as)
+        stop = self.view.outcomes.get(StopService.stored_as)
+        service = self.view.service
+        if stop is None or not stop.ok or (fence is not None and observer_elapsed_s(stop.ended_at, fence.ended_at) >= 0):
+            return fence
+        is_shut_down = has_durable_data(self.engine) and self.state is ServiceState.DOWN and service.is_position_final and service.sealed
+        return stop if is_shut_down else fence
+
     @property
     def is_fenced_since_crash(self) -> bool:
         """Return whether a fence has succeeded since the service was first seen in its current state."""
-        outcome = self.view.outcomes.get("FenceService")
+        outcome = self.last_fence
         since = self.view.service.since
         return outcome is not None and outcome.ok and since is not None and observer_elapsed_s(since, outcome.ended_at) >= 0
+
+    @property
+    def completed_fence(self) -> FenceService | None:
+        """Return the command with which the service was killed, if it has been down ever since."""
+        outcome = self.last_fence if self.state is ServiceState.DOWN and self.is_fenced_since_crash else None
+        return outcome.command if outcome is not None and isinstance(outcome.command, FenceService) else None
 
     @once
     def demoted_for(self) -> str:
@@ -646,9 +667,8 @@ class Context:
     def members_before_fence(self) -> Mapping[str, MemberView]:
         """Return the members' views, with this node's position set to what it was before its service was fenced for outdated data."""
         members = self.view.members
-        if self.state is not ServiceState.DOWN or self.view.service.position is not None or not self.is_fenced_since_crash:
+        if self.view.service.position is not None or (fence := self.completed_fence) is None:
             return members
-        fence = cast("FenceService", self.view.outcomes[FenceService.stored_as].command)
         return {**members, self.view.node: replace(members[self.view.node], position=fence.position)}
 
     @property
@@ -673,16 +693,8 @@ class Context:
 
     def is_ready_successor(self, name: str) -> bool:
         """Return whether a planned change of leader to this candidate may begin now."""
-        is_ready = not self.awaits_tests and name not in self.unfit and self.knows_the_timeline(name)
+        is_ready = not self.awaits_tests and name not in self.unfit and candidate.knows_the_timeline(self.view, self.engine, name)
         return is_ready and candidate.is_ready_for_switchover(self.view, name)
-
-    def knows_the_timeline(self, name: str) -> bool:
-        """Return False for a Redis replica that has yet to report this primary's timeline. It can ask only a running primary for that."""
-        own = self.view.service.position
-        member = self.view.members.get(name)
-        if self.engine.survives_a_crash or not self.engine.has_data or own is None or member is None:
-            return True
-        return member.position is not None and member.position.timeline == own.timeline
 
     # -------------------------------------------------------------- following the leader
 

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from agent.decision import conditions
 from agent.decision.command import StopService
 from agent.decision.context import Context
+from agent.decision.election import handover
 from agent.decision.election.succession import can_adopt_running_primary, unreachable_members
 from agent.decision.engine_contract import RejoinStep
 from agent.decision.safeguards import completed_stop, switchover_target
@@ -53,6 +54,8 @@ def _is_leader_overdue(ctx: Context) -> bool:
 
 def _is_following(ctx: Context) -> bool:
     assert ctx.record is not None
+    if handover.must_follow_successor(ctx) or handover.awaits_last_wal(ctx):
+        return True
     if ctx.state is not ServiceState.STANDBY or ctx.rejoin_step is not RejoinStep.FOLLOW:
         return False
     return not ctx.engine.has_data or ctx.view.service.upstream == ctx.record.holder

@@ -61,3 +61,8 @@ class Engine(Protocol):
         A loss forbids promoting the service. For an unreachable member, `others` has its last heartbeat with the state unknown, or None if
         it has never sent one.
         """
+
+
+def has_durable_data(engine: Engine) -> bool:
+    """Return whether the service has data that survives a crash, as Postgres has."""
+    return engine.has_data and engine.survives_a_crash

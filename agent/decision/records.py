@@ -8,6 +8,7 @@ from agent.decision.command import BootstrapGroup, PromoteService, RenewLease, S
 from agent.decision.context import Context
 from agent.decision.election import candidate, cooldown, quorum
 from agent.decision.election.quorum import is_fresh
+from agent.decision.engine_contract import has_durable_data
 from agent.decision.group import Durability, FenceLayer
 from agent.decision.lease import MAX_FORCED_EPOCHS, RESERVED_LSN, Acknowledged, Debt, LeaseRecord, LeaseState, Position, Promotion
 from agent.decision.operator import handover_loss
@@ -140,9 +141,7 @@ def released_record(ctx: Context, cause: str) -> LeaseRecord:
     record = ctx.record_for_release(ctx.held_lease.record)
     if ctx.engine.has_data and not ctx.engine.survives_a_crash:  # the others must not wait for data that is known to be lost
         record = replace(record, wrote_to=candidate.last_leader_position(ctx.group, record, ctx.members_before_fence, ctx.engine, ctx.now))
-    is_end_unknown = (
-        record.sync_set is None and ctx.engine.has_data and ctx.engine.survives_a_crash and not ctx.view.service.is_position_final
-    )
+    is_end_unknown = record.sync_set is None and has_durable_data(ctx.engine) and not ctx.view.service.is_position_final
     return replace(
         record,
         incarnation=ctx.view.incarnation,

@@ -26,6 +26,7 @@ from agent.decision.command import (
     UnsealService,
 )
 from agent.decision.context import Context
+from agent.decision.election import handover, last_wal
 from agent.decision.election.votes import should_vote_down, should_withdraw_vote
 from agent.decision.operator import order_rules
 from agent.decision.operator.intents import next_finished_intent
@@ -288,10 +289,22 @@ TABLE: tuple[Rule, ...] = (
         lambda ctx: command_builders.stop(ctx.view.service.restart_reason, immediate=True)(ctx),
     ),
     _service(
+        "follow-successor",
+        "The leader is handing over to its synchronous standby. Replicate from that member, so that its first commits need not wait.",
+        handover.must_follow_successor,
+        handover.follow_successor,
+    ),
+    _service(
         "stop-receiving",
-        "The lease is free, or this node has just taken it. Stop replicating from earlier epochs and read the final position.",
+        "The lease is free or was just taken, or the primary is stopping for this member. Stop replicating, and read the final position.",
         conditions.must_stop_receiving,
-        lambda ctx: (StopReceiving(conditions.current_epoch(ctx)),),
+        lambda ctx: (StopReceiving(conditions.current_epoch(ctx), awaits_stream_end=ctx.held_lease is None and not ctx.is_lease_free),),
+    ),
+    _service(
+        "fetch-wal",
+        "This node could be promoted, but another standby has later WAL and would need a rewind. Fetch that WAL first.",
+        lambda ctx: conditions.may_promote(ctx) and bool(last_wal.fetch(ctx)),
+        last_wal.fetch,
     ),
     _service(
         "promote",
@@ -335,6 +348,12 @@ TABLE: tuple[Rule, ...] = (
         "Another member is the leader and the local history has diverged. Rewind, or reinitialise from a base backup.",
         conditions.must_rejoin,
         command_builders.rejoin,
+    ),
+    _service(
+        "prepare-promotion",
+        "The leader is handing over to this member. Set its slots and synchronous standby now, and undo that if it is not promoted.",
+        handover.must_prepare,
+        handover.prepare,
     ),
     # -------- settings
     _settings(

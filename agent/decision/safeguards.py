@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import cast
 
-from agent.decision.command import FenceService, StopService
+from agent.decision.command import StopService
 from agent.decision.context import Context
-from agent.decision.election.candidate import is_behind_acknowledged
+from agent.decision.election.candidate import is_behind_acknowledged, knows_the_timeline
 from agent.decision.election.fitness import has_vip_link
 from agent.decision.election.quorum import is_fresh
 from agent.decision.group import FenceLayer, OnCrash
@@ -197,7 +197,7 @@ def demotion_successor(ctx: Context, cause: str) -> str:
     last = ctx.view.outcomes.get(StopService.stored_as)
     if last is not None and not last.ok and (last.command.epoch, cast("StopService", last.command).cause) == (ctx.held_lease.epoch, cause):
         return ""
-    members = (ctx.view.members[name] for name in ctx.forecast_ranking.order if ctx.knows_the_timeline(name))
+    members = (ctx.view.members[name] for name in ctx.forecast_ranking.order if knows_the_timeline(ctx.view, ctx.engine, name))
     return next((member.name for member in members if member.receiving and not member.is_shutting_down), "")
 
 
@@ -234,7 +234,7 @@ def release_cause(ctx: Context) -> str:
         return "" if would_leave_the_site(ctx) else CAUSE_EXPIRED
     if must_yield_to_votes(ctx):
         return "a quorum of voters reported the service as down"
-    fence = cast("FenceService", ctx.view.outcomes[FenceService.stored_as].command) if is_fenced else None
+    fence = ctx.completed_fence
     if fence is not None and fence.releases_lease and fence.epoch == ctx.held_lease.epoch:
         return f"{CAUSE_KILLED} because {fence.cause}"
     return step_down_cause(ctx) or promotion_failure_cause(ctx) or (_downtime_cause(ctx) if fails_over_on_crash(ctx) else "")
@@ -278,8 +278,8 @@ def inability_cause(ctx: Context) -> str:
         return ctx.outdated_data if is_recorded else ""
     if ctx.state is not ServiceState.DOWN or not ctx.is_fenced_since_crash:
         return ""
-    fence = cast("FenceService", ctx.view.outcomes[FenceService.stored_as].command)
-    if fence.position is not None and fence.epoch == ctx.held_lease.epoch:
+    fence = ctx.completed_fence
+    if fence is not None and fence.position is not None and fence.epoch == ctx.held_lease.epoch:
         return f"{CAUSE_KILLED} because {fence.cause}"
     return "the service does not start" if keeps_failing_to_start(ctx.view) or ctx.view.service.is_waiting_for_disk else ""
 

@@ -157,7 +157,7 @@ def _freshness_limits(ctx: Context) -> list[TimeLimit]:
 
 def _service_limits(ctx: Context) -> list[TimeLimit]:
     last_follow = ctx.view.outcomes.get("FollowLeader")
-    last_fence = ctx.view.outcomes.get(FenceService.stored_as)
+    last_fence = ctx.last_fence
     since = ctx.view.service.since
     memory = ctx.memory
     return [
@@ -180,7 +180,7 @@ def _service_limits(ctx: Context) -> list[TimeLimit]:
 
 
 def _vip_limits(ctx: Context) -> list[TimeLimit]:
-    last_fence = ctx.view.outcomes.get((StopService if ctx.demoted_for else FenceService).stored_as)
+    last_fence = ctx.view.outcomes.get(StopService.stored_as) if ctx.demoted_for else ctx.last_fence
     limits: list[TimeLimit] = [(None if last_fence is None else last_fence.ended_at, ctx.group.terms.fence_budget_s)]
     for vip in ctx.view.vips:
         limits += [(vip.probed_at, PROBE_FRESH_S), (vip.probed_at, PROBE_INTERVAL_S), (vip.probed_at, CONFLICT_RETRY_S)]

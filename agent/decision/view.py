@@ -284,7 +284,7 @@ class ServiceView:
     storage: Storage | None = None
     rebuild: RebuildProgress | None = None
     is_stopping: bool = False
-    """Whether a service in the state STARTING is in fact shutting down. Reported only; no rule reads it."""
+    """Whether a service in the state STARTING is in fact shutting down."""
     is_copying: bool = False
     """Whether a Redis replica is waiting for or receiving a full synchronisation. It is not `receiving` until that is loaded."""
 
@@ -536,6 +536,8 @@ class MemberView:
     """As in ServiceView. It is not a state of its own, because older agents could not read that."""
     is_copying: bool = False
     """As in ServiceView. Agents up to 0.4.0 report it as `receiving`."""
+    successor: str = ""
+    """The member for which this leader is stopping its primary (election/handover.py)."""
 
 
 PUBLISHED_SERVICE_FIELDS = tuple(name for name in ServiceView.__slots__ if name in MemberView.__slots__)
@@ -679,6 +681,11 @@ class View:
     """The epoch of a move to the other site to which this node has consented, until that move is known to have failed."""
     has_swapped_sites: bool = False
     """Whether the roles of the two sites are exchanged in this view (see sites.view_for_order)."""
+
+    def is_source_of(self, leader: str, upstream: str | None) -> bool:
+        """Return whether a standby of `upstream` gets the leader's WAL: directly or, during a switchover, through the successor."""
+        member = self.members.get(leader)
+        return upstream == leader or (member is not None and upstream == member.successor)
 
     def intent(self, kind: IntentKind) -> Intent | None:
         """Return the oldest pending request of this kind. Identities are random, so the coordinator's index gives the order."""

@@ -80,6 +80,22 @@ class SupportsCheckpoint(Protocol):
         ...
 
 
+class PreparesPromotion(Protocol):
+    """A service whose data survives a crash. These steps are optional work before a promotion, and are bounded in time."""
+
+    async def prepare_promotion(self, sync_names: tuple[str, ...] | None) -> None:
+        """Do the part of a promotion that leaves a standby read-only, or undo it if `sync_names` is None."""
+        ...
+
+    async def wait_for_stream_end(self) -> bool:
+        """Wait briefly for the upstream to end its stream, and return whether it has."""
+        ...
+
+    async def fetch_wal(self, source: str, lsn: int, guard: Guard) -> bool:
+        """Replicate from the standby `source`, and return whether `lsn` was reached. Replication has to be stopped afterwards."""
+        ...
+
+
 @runtime_checkable
 class SupportsIsolatedStart(Protocol):
     """Optional: a service whose ordinary start may apply changes from elsewhere, such as a WAL archive or the leader."""
@@ -167,7 +183,10 @@ class Service(Protocol):
         ...
 
     async def stop(self, guard: Guard) -> Position | None:
-        """Stop the service cleanly, or kill it after a timeout. Returns the exact final position after a clean stop."""
+        """Stop the service cleanly, or kill it after a timeout, and verify that it cannot write.
+
+        Returns the exact final position after a clean stop.
+        """
         ...
 
     async def fence(self, guard: Guard) -> None:

@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 
 from actions.base import ActionError
 from actions.instance import Instance
-from actions.instance_process import Process, is_exiting, oldest_age_s
+from actions.instance_process import Process, identify_process, is_exiting, oldest_age_s
 from agent.decision.findings import Finding, Source, fault
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import Instant, observer_elapsed_s
@@ -93,10 +93,12 @@ class LocalServer:
         """Whether the main process of the current run has been seen."""
         self.main: Process | None = None
         """The main process at the last poll."""
+        self.exiting: frozenset[Process] = frozenset()
+        """The last processes of a server that has completed its shutdown. They cannot write, and count as gone."""
 
     @property
     def is_running(self) -> bool:
-        return _is_running(self.main)
+        return self.main not in self.exiting and _is_running(self.main)
 
     def main_pid(self) -> int | None:
         return None if self.main is None else self.main.pid
@@ -122,9 +124,9 @@ class LocalServer:
     def _scan(self) -> Processes:
         main = self._find_main()
         require_access(self._instance.owner_uid)
-        if _is_running(main):
+        if main not in self.exiting and _is_running(main):
             return Processes(main)
-        pids = self.pids()
+        pids = tuple(pid for pid in self.pids() if not self.exiting or identify_process(pid) not in {*self.exiting, None})
         if not (pids and self._was_visible):  # the fence after a crash need not wait for this scan
             self._require_no_hidden()
         return Processes(None, oldest_age_s(pids), bool(pids) and all(map(is_killed_but_blocked, pids)))

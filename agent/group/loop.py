@@ -17,8 +17,19 @@ import structlog
 from agent.coordination.coordinator import Coordinator, Snapshot
 from agent.coordination.heartbeat import heartbeat_operation
 from agent.decision import shutdown
-from agent.decision.command import AssignVips, CommandResult, FenceService, ProbeVips, RejoinService, RemoveVips, RenewLease, StartService
+from agent.decision.command import (
+    AssignVips,
+    CommandResult,
+    FenceService,
+    ProbeVips,
+    RejoinService,
+    RemoveVips,
+    RenewLease,
+    StartService,
+    StopService,
+)
 from agent.decision.decide import Decision
+from agent.decision.election import handover
 from agent.decision.election.quorum import FRESH_PERIODS
 from agent.decision.failsafe import guaranteed_fields, restored_attempts, restored_lease
 from agent.decision.group import GroupSpec
@@ -44,6 +55,7 @@ from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, QuorateError, WatchdogError
 from agent.toolkit.files import StorageError
 from agent.toolkit.instant import Instant, has_passed, observer_elapsed_s, remaining_s
+from agent.toolkit.polling import Polling
 from agent.toolkit.repeated_warning import RepeatedWarning
 from agent.toolkit.system.process_watch import ProcessWatch, Watch, process_start_time
 from agent.toolkit.waiting import cancel_and_wait, wait_for_event
@@ -55,6 +67,7 @@ DEBOUNCE_S = 0.002
 """The minimum delay between iterations, so that changes that arrive together lead to one decision."""
 HEARTBEAT_WINDOW_PERIODS = 0.05
 """The time after a renewal in which all nodes write their heartbeats, in renewal periods."""
+MAX_HEARTBEAT_DELAY_PERIODS = 0.5
 QUIET_SESSION_CHECK_PERIODS = 10
 """The interval of session checks while the group is quiet, in renewal periods."""
 UNREPORTED_COMMANDS = (RenewLease, AssignVips, RemoveVips, ProbeVips)
@@ -246,8 +259,9 @@ class GroupLoop:
         self.decision = decision
         self._runtime_state.sync_wait = decision.sync_wait
         self._runtime_state.outdated_data = decision.context.outdated_data
-        if decision.context.diverged != self._runtime_state.diverged:
-            self._runtime_state.diverged = decision.context.diverged
+        reported = decision.context.diverged, handover.successor_to_announce(decision.context)
+        if reported != (self._runtime_state.diverged, self._runtime_state.successor):
+            self._runtime_state.diverged, self._runtime_state.successor = reported
             self._publish_soon()
         for callback in self._callbacks.on_decision:
             callback(view, decision, now)
@@ -258,6 +272,8 @@ class GroupLoop:
             log.warning(
                 "service.fencing", sentence="fencing the service", group=view.group.name, epoch=self._runtime_state.highest_seen.epoch
             )
+        if any(isinstance(command, StopService) for command in started):
+            self.wake()  # to announce the successor
         return decision.wake_at
 
     def _on_command_finished(self, finished: CommandResult) -> None:
@@ -650,6 +666,7 @@ class GroupLoop:
         warning = RepeatedWarning("heartbeat.failed", self._runtime_state.group.name, self._clock)
         while True:
             await wait_for_event(self._publish_now, (1 + HEARTBEAT_WINDOW_PERIODS) * self._runtime_state.group.renew_s)
+            await self._yield_to_handover()
             self._publish_now.clear()
             try:
                 await self._publish()
@@ -660,6 +677,15 @@ class GroupLoop:
                 self._runtime_state.note_request("heartbeat", str(error))
                 await asyncio.sleep(min(0.2, self._runtime_state.group.renew_s))
             await asyncio.sleep(DEBOUNCE_S)
+
+    async def _yield_to_handover(self) -> None:
+        """Delay a heartbeat that would only slow down a switchover. The previous one stays fresh for much longer."""
+
+        def is_needed() -> bool:
+            return self.decision is None or not handover.may_delay_heartbeat(self.decision.context, self._runtime_state.service)
+
+        renew_s = self._runtime_state.group.renew_s
+        await Polling(MAX_HEARTBEAT_DELAY_PERIODS * renew_s, HEARTBEAT_WINDOW_PERIODS * renew_s).until(is_needed)
 
     async def _publish(self) -> None:
         self._refresh_fences()

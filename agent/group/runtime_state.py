@@ -123,6 +123,8 @@ class GroupRuntimeState:
     """The unresponsive standbys for which the local service's commits are waiting, as of the last iteration."""
     outdated_data: str = ""
     """Why the data of this current or last leader rules out its promotion, as of the last iteration."""
+    successor: str = ""
+    """The member for which this leader is stopping its primary, as of the last iteration."""
     restart_reason: str = ""
     """Why this standby's service must be restarted, or "" if no restart is requested."""
     is_agent_starting: bool = False
@@ -521,6 +523,7 @@ class GroupRuntimeState:
             epoch_state=self._epoch_state(),
             consent=self._valid_consent(),
             diverged=self.diverged,
+            successor=self.successor,
             lease_expiry=self.lease_expiry,
             last_error=last_error(self.failure, service, next(iter(self.coordinator_errors.values()), "")),
             inventory=for_heartbeat(service.inventory, others),

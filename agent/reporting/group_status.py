@@ -12,7 +12,7 @@ from agent.decision.failsafe import is_in_force, promise_count
 from agent.decision.findings import Finding, Source, warning
 from agent.decision.forecast import Reason
 from agent.decision.group import Durability, FenceLayer
-from agent.decision.lease import LeaseRecord, LeaseState, Position
+from agent.decision.lease import LeaseState, Position
 from agent.decision.replication.durability import SyncWait
 from agent.decision.sites import is_standby_site_reachable, view_for_display
 from agent.decision.view import EndpointView, MemberView, ServiceState, View, VipState, VipView
@@ -229,10 +229,12 @@ def _problem(view: View, member: MemberView | None, role: Role, leader: str | No
     if role is Role.LEADER:
         absent = (vip.sentence or f"{vip.name} is not assigned" for vip in member.vips if vip.state is not VipState.PRESENT)
         return member.write_refusal or next(absent, "")
-    return _standby_problem(member, view.lease.record, leader, view.group.engine)
+    return _standby_problem(member, view, leader)
 
 
-def _standby_problem(member: MemberView, record: LeaseRecord | None, leader: str | None, engine: str) -> str:
+def _standby_problem(member: MemberView, view: View, leader: str | None) -> str:
+    record = view.lease.record
+    engine = view.group.engine
     if record is not None and member.system_identifier is not None and record.system_identifier not in (None, member.system_identifier):
         return f"data belongs to another cluster (system identifier {member.system_identifier}, expected {record.system_identifier})"
     if member.state is ServiceState.PRIMARY:
@@ -244,7 +246,7 @@ def _standby_problem(member: MemberView, record: LeaseRecord | None, leader: str
         return f"has {', '.join(assigned)} but is not the leader"
     if leader is None or engine == "service":
         return ""
-    if member.upstream != leader:
+    if not view.is_source_of(leader, member.upstream):
         return f"not replicating from {leader}"
     if member.is_copying:
         return f"receiving a full synchronisation from {leader}"

@@ -12,6 +12,7 @@ from agent.decision.command import (
     Command,
     FenceRemotely,
     FenceService,
+    FetchWal,
     FollowLeader,
     PromoteService,
     RecoverGroup,
@@ -63,6 +64,7 @@ _ACTIONS: Mapping[type[Command], str] = {
     TakeLease: "taking the lease",
     RecoverGroup: "writing the new lease",
     BootstrapGroup: "creating the lease key",
+    FetchWal: "fetching the last WAL from another standby",
     PromoteService: "promoting {it}",
     StartService: "starting {it} read-only",
 }

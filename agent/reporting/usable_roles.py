@@ -46,7 +46,7 @@ def usable_roles(view: View, now: Instant) -> UsableRoles:
     if (local_member := view.members.get(view.node)) is not None and local_member.diverged is not None:
         return _no_role("the service has diverged from the leader, and is kept read-only")
     leader = leadership(view, now)[0] or (None if record is None else record.holder)
-    if leader is None or service.upstream != leader or not service.receiving:
+    if leader is None or not view.is_source_of(leader, service.upstream) or not service.receiving:
         return _no_role("the service is a standby that is not streaming from the leader")
     if service.is_delayed:
         return _no_role("the service is a delayed standby (recovery_min_apply_delay is set)")

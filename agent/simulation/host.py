@@ -56,6 +56,9 @@ class Host(Machine):
         self.was_restored = False
         self.refuses_to_stop = False
         """Whether the service ignores its agent's requests to stop."""
+        self.checkpoint_s = 0.7
+        self.shutdown_s = 0.4
+        """With slow shutdowns, how long the checkpoint before a planned stop takes, and how long the sessions then take to end."""
         self.is_promotion_stuck = False
         """Whether a promotion hangs without finishing or timing out."""
         self.is_out_of_reach = False
@@ -80,7 +83,15 @@ class Host(Machine):
         if self.database.is_running:
             self.scheduler.log_event(self.name, "service.down", cause)
             self.database.kill()
-            self._notify_agent_of_exit()
+            self.notify_agent_of_exit()
+
+    def begin_stop(self, limit_s: float) -> None:
+        """Begin a shutdown of the service. It ends by itself after `limit_s`, in case the agent that requested it dies."""
+        database = self.database
+        generation = database.generation
+        database.is_stopping = True
+        self.notify_agent_of_exit()
+        self.scheduler.after(limit_s, lambda: self.kill_service("stopped") if database.generation == generation else None)
 
     def fence_service(self, actor: str) -> None:
         """Kill the service on behalf of the agent or the watchdog."""
@@ -92,7 +103,8 @@ class Host(Machine):
             self.fence_service(f"the watchdog: {cause}")
         self.remove_vip("the watchdog")
 
-    def _notify_agent_of_exit(self) -> None:
+    def notify_agent_of_exit(self) -> None:
+        """Report that a process of the service has exited, which makes the agent poll it."""
         agent = self.agent
         if agent is not None:
             self.scheduler.after(EXIT_NOTICE_DELAY_S, lambda: agent.deliver(agent.on_service_exit))

@@ -102,6 +102,11 @@ class Plan:
     """How many timelines of a member's history its heartbeat carries."""
 
     @property
+    def has_slow_shutdowns(self) -> bool:
+        """Whether a planned stop of Postgres takes long enough for the standbys to see each of its phases."""
+        return self.spec.engine == "postgres" and self.seed % 2 == 1
+
+    @property
     def hosts(self) -> tuple[str, ...]:
         return tuple(dict.fromkeys((*HOST_NAMES, *self.spec.nodes, *(server for servers in self.consul_clusters for server in servers))))
 

@@ -67,6 +67,8 @@ class Database:
     is_frozen: bool = False
     is_busy: bool = False
     """Whether it is unresponsive because of load."""
+    is_stopping: bool = False
+    """Whether its shutdown has begun. It accepts no new connection, but its sessions may still commit."""
     has_pending_restore: bool = False
     archive: Database | None = None
     """The server whose later timeline an ordinary start would find in the WAL archive, and follow."""
@@ -175,6 +177,7 @@ class Database:
         self.effective_lsn = None
         self.is_frozen = False
         self.is_busy = False
+        self.is_stopping = False
         self.senders.clear()
         self.generation += 1
 

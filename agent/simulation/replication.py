@@ -74,7 +74,7 @@ class Replication:
 
     def _connect(self, database: Database, source: Database) -> bool:
         """Return whether the standby can stream from the source."""
-        return source.accepts_standby(database)
+        return source.accepts_standby(database) and (database.receiving or not source.is_stopping)
 
     def _drop_senders(self, database: Database) -> None:
         """Drop the walsenders of standbys that have disconnected. One that vanished without closing its connection takes a timeout."""

@@ -24,6 +24,8 @@ from agent.watchdog.deadline import TargetKind
 POLL_S = 0.05
 PROMOTE_TIMEOUT_S = 10.0
 STOP_TIMEOUT_S = 3.0
+STREAM_END_WAIT_S = 1.0
+FETCH_TIMEOUT_S = 1.0
 DISK_TIMEOUT_S = 60.0
 SYNC_NAMES_TIMEOUT_S = 5.0
 FOLLOW_TIMEOUT_S = 10.0
@@ -76,6 +78,8 @@ class SimulatedService:
             return ServiceView(state, is_busy=database.is_busy)
         if state is ServiceState.STARTING:
             return ServiceView(state, restart_reason="it needs WAL before it accepts connections")
+        if database.is_stopping:
+            return ServiceView(ServiceState.STARTING, is_stopping=True)
         if is_responding:
             self._wrote_to = database.position if state is ServiceState.PRIMARY else None
         outdated_reason = OUTDATED_MESSAGE if database.is_outdated and is_responding else ""
@@ -96,7 +100,7 @@ class SimulatedService:
             is_delayed=database.is_delayed and state is ServiceState.STANDBY,
             sync_effective_lsn=database.effective_lsn,
             impersonated=database.impersonated if state is ServiceState.PRIMARY else (),
-            replicas=tuple(database.replicas()) if state is ServiceState.PRIMARY else (),
+            replicas=tuple(database.replicas()) if is_responding else (),
             unhealthy_reason=disk_problem or outdated_reason,
             restart_reason=outdated_reason,
             pending_restore="a point-in-time restore is not finished" if database.has_pending_restore else "",
@@ -153,6 +157,10 @@ class SimulatedService:
             database.upstream = None
             database.start()
 
+    async def flush(self) -> None:
+        if self._cluster.plan.has_slow_shutdowns and self._database.is_writable:
+            await self._sleep_between(0.8 * self._host.checkpoint_s, self._host.checkpoint_s)
+
     async def stop(self, guard: Guard) -> Position | None:
         """Stop the server cleanly, after its standbys have received everything.
 
@@ -165,6 +173,10 @@ class SimulatedService:
         await self._wait_while(lambda: database.is_running and database.stalled_since_s is not None, DISK_TIMEOUT_S)
         if database.is_frozen:
             await asyncio.sleep(STOP_TIMEOUT_S)
+        is_slow = self._cluster.plan.has_slow_shutdowns and database.is_serving
+        if is_slow:
+            self._host.begin_stop(self._host.shutdown_s + 2 * STOP_TIMEOUT_S)
+            await self._sleep_between(0.5 * self._host.shutdown_s, self._host.shutdown_s)
         is_clean = database.is_running and not database.is_frozen
         if is_clean:
             await Polling(STOP_TIMEOUT_S, POLL_S).until(lambda: not self._has_lagging_standby(database))
@@ -172,7 +184,12 @@ class SimulatedService:
         position = database.position
         if database.is_running and not database.is_frozen:
             database.shut_down()
+        standbys = [self._cluster.hosts[name] for name in database.senders] if is_slow else []
         self._host.kill_service("stopped")
+        for standby in standbys:
+            if standby.database.upstream == self._host.name:
+                standby.database.receiving = False
+                standby.notify_agent_of_exit()
         return position if is_clean else None
 
     def _has_lagging_standby(self, database: Database) -> bool:
@@ -204,6 +221,23 @@ class SimulatedService:
         async with guard.wait.scope():
             if not await Polling(FOLLOW_TIMEOUT_S, POLL_S).until(lambda: self._require_running().receiving):
                 raise ActionError(f"no stream from {leader} within {FOLLOW_TIMEOUT_S:g} s")
+
+    async def wait_for_stream_end(self) -> bool:
+        return await Polling(STREAM_END_WAIT_S, POLL_S).until(lambda: not self._require_running().receiving)
+
+    async def fetch_wal(self, source: str, lsn: int, guard: Guard) -> bool:
+        database = self._require_running()
+        await guard.step("fetch")
+        await self._sleep_between(0.01, 0.08)
+        self._maybe_fail("to fetch WAL")
+        self._require_running().upstream = source
+        return await Polling(FETCH_TIMEOUT_S, POLL_S).until(lambda: database.lsn >= lsn)
+
+    async def prepare_promotion(self, sync_names: tuple[str, ...] | None) -> None:
+        await self._sleep_between(0.01, 0.06)
+        database = self._database
+        if database.state is ServiceState.STANDBY and not database.is_frozen and not database.is_checkpointer_busy:
+            database.sync_names = sync_names or ()
 
     async def rejoin(self, leader: str, mode: RejoinMode, guard: Guard) -> None:
         if mode is RejoinMode.REWIND:

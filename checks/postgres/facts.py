@@ -48,6 +48,7 @@ class ReceiverFacts:
     upstream_lsn: int | None
     """The upstream's WAL position, as it last reported it."""
     last_message_age_s: float | None
+    pid: int | None = None
 
     @property
     def is_streaming(self) -> bool:
@@ -162,6 +163,7 @@ SELECT json_build_object(
   'min_recovery_lsn', {_BYTES.format("recovery.min_recovery_end_lsn")},
   'receiver', CASE WHEN server.in_recovery AND receiver.pid IS NOT NULL THEN json_build_object(
     'status', receiver.status,
+    'pid', receiver.pid,
     'sender_host', receiver.sender_host,
     'sender_port', receiver.sender_port,
     'timeline', receiver.received_tli,

@@ -54,6 +54,12 @@ notified() { grep -o "\"$1 [a-z]*\"" "$LAB/notifications.log" | tr -d '"' | cut 
 # no_precondition_has_failed: whether no agent has logged a failure since the lab began. If one has, print it.
 no_precondition_has_failed() { ! grep -h '"event": "precondition.changed"' "$LAB"/*/agent.log; }
 
+# was_not_rewound NODE...: whether none of these members has been rewound or copied since the lab began.
+was_not_rewound() {
+    local node
+    for node; do prints 0 grep -c '"event": "member.rejoined"' "$LAB/$node/agent.log" || return; done
+}
+
 # recorded REASON EXPRESSION: whether the expression is true of the last `entry` of the history with that reason.
 recorded() {
     local last="[each for each in history['main'] if each['reason'] == '$1'][-1:]"

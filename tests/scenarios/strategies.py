@@ -42,7 +42,7 @@ OUTCOME = any_subset(ok=st.booleans(), ended=PAST_TIMES, failures=st.integers(0,
 COMMANDS = [
     *("RenewLease", "TakeLease", "VacateLease", "FormGroup", "CastVote", "GiveWord", "FenceService", "StopService", "StartService"),
     *("StopReceiving", "FollowLeader", "RejoinService", "PromoteService", "SealService", "SetSyncNames", "FinishIntent"),
-    *("AskPromises", "WriteReceipt", "FenceRemotely"),
+    *("AskPromises", "WriteReceipt", "FenceRemotely", "FetchWal", "PreparePromotion"),
     *("RaiseRoutes", "DropRoutes", "ProbeRoutes", "PointSignposts", "RestSignposts", "RunHooks"),
 ]
 REPLICAS = st.lists(

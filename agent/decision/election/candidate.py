@@ -239,6 +239,15 @@ def is_ready_for_switchover(view: View, name: str) -> bool:
     return not has_replay_backlog(member) and not missing_logical_slots(view.service.logical_slots, member)
 
 
+def knows_the_timeline(view: View, engine: Engine, name: str) -> bool:
+    """Return False for a Redis replica that has yet to report this primary's timeline. It can ask only a running primary for that."""
+    own = view.service.position
+    member = view.members.get(name)
+    if engine.survives_a_crash or not engine.has_data or own is None or member is None:
+        return True
+    return member.position is not None and member.position.timeline == own.timeline
+
+
 def with_only_candidate(group: GroupSpec, name: str | None) -> GroupSpec:
     """Return the group with `nofailover` set on every member except `name`, or unchanged if `name` is None."""
     if name is None:

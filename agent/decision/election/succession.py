@@ -10,6 +10,7 @@ from agent.decision.context import Context
 from agent.decision.election import candidate
 from agent.decision.election.confirmed_writes import awaited_replicas
 from agent.decision.election.quorum import is_fresh
+from agent.decision.engine_contract import has_durable_data
 from agent.decision.group import Durability
 from agent.decision.lease import Position
 from agent.decision.records import guaranteed_standbys
@@ -39,7 +40,7 @@ def can_adopt_running_primary(ctx: Context) -> bool:
         or (last_attempt is not None and last_attempt.failures >= MAX_FAILED_BOOTSTRAPS)
     ):
         return False
-    is_durable = ctx.engine.has_data and ctx.engine.survives_a_crash
+    is_durable = has_durable_data(ctx.engine)
     others = (member for name, member in ctx.view.members.items() if name != ctx.view.node)
     return is_durable and candidacy is not None and candidacy.may_lead and all(m.state is not ServiceState.PRIMARY for m in others)
 
@@ -222,7 +223,7 @@ def switchover_may_lose_writes(ctx: Context) -> bool:
     """
     record = ctx.record
     assert record is not None
-    if record.sync_set is not None or record.holder == ctx.view.node or not (ctx.engine.has_data and ctx.engine.survives_a_crash):
+    if record.sync_set is not None or record.holder == ctx.view.node or not has_durable_data(ctx.engine):
         return False
     former = ctx.view.members.get(record.holder)
     if former is None or former.is_shutting_down or not is_fresh(former, ctx.group.renew_s, ctx.now):
@@ -250,6 +251,11 @@ def initial_sync_names(ctx: Context) -> tuple[str, ...] | None:
     """
     if guaranteed := guaranteed_standbys(ctx):
         return tuple(sorted(guaranteed))
+    return best_sync_names(ctx)
+
+
+def best_sync_names(ctx: Context) -> tuple[str, ...] | None:
+    """Return the best synchronous standby for the local service as the primary, or None in `async`."""
     if ctx.group.durability is not Durability.SYNC:
         return None
     group = durability.with_delayed_as_nosync(ctx.group, ctx.view.members)
@@ -277,4 +283,5 @@ def initial_sync_names(ctx: Context) -> tuple[str, ...] | None:
 def _is_ahead_of_local_service(ctx: Context, member: MemberView) -> bool:
     """Return whether the member has WAL that the new primary lacks. It must be rewound first, and no commit should wait for that."""
     position = ctx.view.service.position
-    return position is not None and member.position is not None and member.position > position
+    is_final = not ctx.view.service.receiving
+    return is_final and position is not None and member.position is not None and member.position > position

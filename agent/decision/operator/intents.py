@@ -5,7 +5,13 @@ from __future__ import annotations
 from agent.decision.command import IntentOutcome
 from agent.decision.conditions import may_unseal
 from agent.decision.context import INTENT_TIMEOUT_S, REPLAY_WAIT_S, Context
-from agent.decision.election.candidate import ObjectionKind, has_replay_backlog, missing_logical_slots, needs_only_sync_set
+from agent.decision.election.candidate import (
+    ObjectionKind,
+    has_replay_backlog,
+    knows_the_timeline,
+    missing_logical_slots,
+    needs_only_sync_set,
+)
 from agent.decision.election.fitness import late_testers
 from agent.decision.election.quorum import FRESH_PERIODS
 from agent.decision.operator import handover_loss
@@ -138,7 +144,7 @@ def _passing_obstacle(ctx: Context, intent: Intent) -> str:
             continue
         if name in ctx.unfit:
             continue
-        if not ctx.knows_the_timeline(name):
+        if not knows_the_timeline(ctx.view, ctx.engine, name):
             return f"{name} has not replicated from {ctx.view.node} since its promotion. See: quorate status {ctx.group.name}"
         if slots := missing_logical_slots(ctx.view.service.logical_slots, member):
             lack = f"{name} has no usable copy of the logical replication slot {slots[0]} yet, so the slot would be lost"

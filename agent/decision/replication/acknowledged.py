@@ -15,7 +15,7 @@ from __future__ import annotations
 from collections.abc import Container
 
 from agent.decision.election.quorum import last_heartbeats
-from agent.decision.engine_contract import Engine, Loss
+from agent.decision.engine_contract import Engine, Loss, has_durable_data
 from agent.decision.lease import Acknowledged, LeaseRecord
 from agent.decision.view import MemberView, ServiceState, ServiceView, View
 from agent.toolkit.instant import Instant, observer_elapsed_s
@@ -25,7 +25,7 @@ from agent.toolkit.text import size_text
 def next_position(record: LeaseRecord, service: ServiceView, engine: Engine) -> Acknowledged | None:
     """Return the acknowledged position that the leader's next renewal records."""
     position = service.position
-    if service.state is not ServiceState.PRIMARY or position is None or not (engine.has_data and engine.survives_a_crash):
+    if service.state is not ServiceState.PRIMARY or position is None or not has_durable_data(engine):
         return record.acknowledged
     sync_standbys = () if record.paused else {*(record.sync_set or ()), *service.sync_names}
     flushed_lsns = [min((r.flushed_lsn for r in service.replicas if r.name == name), default=0) for name in sync_standbys]

@@ -62,7 +62,7 @@ def _waits_for_a_fence(ctx: Context) -> bool:
 
 def is_release_waiting_for_removal(ctx: Context) -> bool:
     """Return whether a release of the lease must wait for a VIP to be removed. It waits at most fence_budget after the fence."""
-    last_fence = ctx.view.outcomes.get((StopService if ctx.demoted_for else FenceService).stored_as)
+    last_fence = ctx.view.outcomes.get(StopService.stored_as) if ctx.demoted_for else ctx.last_fence
     has_waited = last_fence is not None and observer_elapsed_s(last_fence.ended_at, ctx.now) >= ctx.group.terms.fence_budget_s
     return may_be_assigned(ctx) and not has_waited
 

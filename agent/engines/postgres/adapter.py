@@ -18,12 +18,13 @@ from actions.postgres.archive import configured_restore_command, latest_timeline
 from actions.postgres.certificates import unusable_certificate
 from actions.postgres.file_modes import correct_modes
 from actions.postgres.files import is_initialised, newest_timeline, restore_partial_segment
+from actions.postgres.handover import FetchWal, StopForHandover, finish_exit, wait_for_stream_end
 from actions.postgres.instance import APPLICATION, PostgresInstance, Upstream
 from actions.postgres.isolated_start import StartIsolated
 from actions.postgres.lifecycle import UNKNOWN_GROUP, Fence, GroupHistory, Seal, Start, Stop, Unseal, flush, is_isolated, restart_reason
 from actions.postgres.logical_slots import stop_slot_synchronisation
 from actions.postgres.member_slots import create_member_slots
-from actions.postgres.promotion import Promote
+from actions.postgres.promotion import OPTIONAL_WAIT_S, Promote
 from actions.postgres.rejoin import Copy, Rewind
 from actions.postgres.replication import Follow, StopReceiving
 from actions.postgres.restart_in_place import StartInSameRole
@@ -148,7 +149,7 @@ class PostgresAdapter:
         return self._reader.server.main_pid()
 
     def crash_indicator_pid(self) -> int | None:
-        return self._reader.backend_pid()
+        return self._reader.crash_indicator_pid()
 
     def set_replica_names(self, replica_names: Mapping[str, str], record: LeaseRecord | None = None) -> None:
         self._reader.streams = replace(self._reader.streams, reported_names=replica_names)
@@ -165,6 +166,7 @@ class PostgresAdapter:
     # ------------------------------------------------------------------ actions
 
     async def start(self, guard: Guard) -> None:
+        await finish_exit(self._reader.server.exiting)
         await self._settings.start(lambda: Start(self._instance, self._session, group=self._group_history(), stuck_s=STUCK_S).apply(guard))
 
     async def apply_settings(self, configuration: Configuration) -> tuple[str, ...]:
@@ -205,6 +207,7 @@ class PostgresAdapter:
             await session.disconnect()
 
     async def start_isolated(self, guard: Guard, *, finish_recovery: bool) -> None:
+        await finish_exit(self._reader.server.exiting)
         timeline_ends = self._group_history().safe_beyond
         action = partial(StartIsolated, self._instance, self._session, timeline_ends, finish_recovery=finish_recovery, stuck_s=STUCK_S)
         await self._settings.start(lambda: action().apply(guard))
@@ -213,7 +216,9 @@ class PostgresAdapter:
         await flush(PostgresSession(self._instance), CHECKPOINT_TIMEOUT_S)
 
     async def stop(self, guard: Guard) -> Position | None:
-        stopped = await Stop(self._instance, self._session).apply(guard)
+        action = StopForHandover(self._instance, self._session)
+        stopped = await action.apply(guard)
+        self._reader.server.exiting = action.exiting
         return Position(stopped.timeline, stopped.at_least_lsn) if stopped.clean else None
 
     async def fence(self, guard: Guard) -> None:
@@ -234,16 +239,26 @@ class PostgresAdapter:
             await self.start(guard)
             await Follow(self._instance, self._session, self._upstream(leader)).apply(guard)
         self._has_retried_archive = False
-        await self._prepare_for_promotion()
+        await self.prepare_promotion(None)
 
-    async def _prepare_for_promotion(self) -> None:
-        """Give a standby the synchronous_standby_names with which a promotion never depends on its checkpointer (sync_names.py).
+    async def wait_for_stream_end(self) -> bool:
+        return await wait_for_stream_end(self._session)
 
-        In strict mode, commits must wait from the start. Otherwise they must not wait if the new primary has no standby.
+    async def fetch_wal(self, source: str, lsn: int, guard: Guard) -> bool:
+        return await FetchWal(self._instance, self._session, self._upstream(source), lsn).apply(guard)
+
+    async def prepare_promotion(self, sync_names: tuple[str, ...] | None) -> None:
+        """Without `sync_names`, set those with which an unplanned promotion never depends on the checkpointer (sync_names.py).
+
+        In strict mode, commits must then wait from the start. Otherwise they must not wait if the new primary has no standby.
         """
-        names = self._replica_names_of((NO_STANDBY,)) if self._instance.is_strict else ()
-        with contextlib.suppress(ActionError, psycopg.Error):
-            await self._commit_waits.set_names(self._session, names)
+        self._upkeep.keeps_member_slots = sync_names is not None
+        unplanned_names = (NO_STANDBY,) if self._instance.is_strict else ()
+        with contextlib.suppress(ActionError, psycopg.Error, TimeoutError):
+            await self._commit_waits.set_names(self._session, self._replica_names_of(sync_names or unplanned_names))
+            if sync_names is not None:
+                await create_member_slots(self._session, self._upstreams)
+                await asyncio.wait_for(self._commit_waits.wait_until_enabled(self._session), OPTIONAL_WAIT_S)
 
     async def _has_stale_restore_command(self) -> bool:
         """Return whether the server runs with another restore_command than the configured one, as after a start without the archive."""
@@ -264,7 +279,7 @@ class PostgresAdapter:
         finally:
             self._rejoining = None
             self._settings.note_replaced_files()
-        await self._prepare_for_promotion()
+        await self.prepare_promotion(None)
 
     def _upstream(self, leader: str) -> Upstream:
         return replace(upstream_of(self._upstreams, leader), supports_stream_names=self._reader.streams.uses_stream_name(leader))
@@ -320,6 +335,7 @@ class PostgresAdapter:
 
     async def close(self) -> None:
         await cancel_and_wait(*self._loops)
+        await finish_exit(self._reader.server.exiting)
         await self._stuck_start.close()
         await self._audit.close()
         await self._upkeep.close()

@@ -24,7 +24,7 @@ from actions.instance_process import Process, parent_of
 from actions.postgres.files import RECOVERY_SIGNAL
 from actions.postgres.instance import PostgresInstance, Upstream, stream_name
 from actions.postgres.offline import ControlState, is_shut_down, read_offline
-from actions.postgres.process import was_started_by_agent
+from actions.postgres.process import is_stopping, was_started_by_agent
 from agent.decision.lease import Position
 from agent.decision.replication.durability import is_bypassed
 from agent.decision.view import BLOCKED_COMMIT_S, RefusalCause, Replica, ServiceState, ServiceView
@@ -105,11 +105,15 @@ class PostgresReader:
         self._cached_restart_reason: tuple[tuple[int, int], bool, str] | None = None
         """The postmaster, whether its replay was paused, and why it must restart. This is evaluated only when the first two change."""
 
-    def backend_pid(self) -> int | None:
-        """Return the pid of the status connection's backend, which exits when any other Postgres process crashes."""
+    def crash_indicator_pid(self) -> int | None:
+        """Return the pid of a streaming WAL receiver, or else of the status connection's backend.
+
+        Both exit when any other Postgres process crashes. The receiver also exits when its upstream stops.
+        """
         if self._connection is None or self._connection.closed or self._responded_process is None:
             return None
-        pid = self._connection.info.backend_pid
+        receiver = None if self.last_facts is None else self.last_facts.receiver
+        pid = receiver.pid if receiver is not None and receiver.is_streaming and receiver.pid else self._connection.info.backend_pid
         return pid if parent_of(pid) == self._responded_process[0] else None
 
     async def read(self, timeout_s: float) -> ServiceView:
@@ -189,10 +193,13 @@ class PostgresReader:
             connection = await self._connect()
             return connection, await read_facts(connection, timeout_s)
         except ProbeFailed as error:
-            if error.failure.reason not in DISCONNECT_REASONS:
+            if error.failure.reason not in DISCONNECT_REASONS or await self._is_stopping(timeout_s):
                 raise
         connection = await self._connect()
         return connection, await read_facts(connection, timeout_s)
+
+    async def _is_stopping(self, timeout_s: float) -> bool:
+        return await self.server.call(partial(is_stopping, self._data_dir), timeout_s)
 
     async def _restart_reason(self, process: tuple[int, int], facts: PostgresFacts, connection: Connection, timeout_s: float) -> str:
         """Return why this standby must be restarted, or "".

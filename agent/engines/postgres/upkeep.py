@@ -51,6 +51,8 @@ class Upkeep:
         self._timeline_seen: tuple[int, Instant] | None = None
         """The primary's timeline, and when it was first seen."""
         self._checkpointed_timeline = 0
+        self.keeps_member_slots = False
+        """Whether this standby is prepared for a promotion."""
 
     def start(self) -> asyncio.Task[None]:
         return repeat(self._run, "maintain Postgres", self._due)
@@ -112,7 +114,8 @@ class Upkeep:
 
     async def _maintain_standby(self) -> None:
         await self._renew_certificates()
-        await drop_abandoned_slots(self._session)
+        if not self.keeps_member_slots:
+            await drop_abandoned_slots(self._session)
         upstream = self._upstreams.get(self._view.upstream or "")
         others = [node for node in self._upstreams if node != self._view.upstream]
         if upstream is not None and others:

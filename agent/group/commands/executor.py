@@ -50,6 +50,8 @@ EXECUTORS: Mapping[type[Command], CommandHandler] = {
     kinds.StartService: service.start,
     kinds.StopReceiving: service.stop_receiving,
     kinds.FollowLeader: service.follow,
+    kinds.FetchWal: service.fetch_wal,
+    kinds.PreparePromotion: service.prepare_promotion,
     kinds.RejoinService: service.rejoin,
     kinds.PromoteService: service.promote,
     kinds.SealService: service.seal,

@@ -8,15 +8,18 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from functools import partial
+from typing import cast
 
 import structlog
 
-from actions.base import ActionError, Guard, ReinitRequired
+from actions.base import ActionAbandoned, ActionError, Guard, ReinitRequired
 from agent.decision.command import (
     Command,
     DisconnectClients,
     FenceService,
+    FetchWal,
     FollowLeader,
+    PreparePromotion,
     PromoteService,
     RejoinMode,
     RejoinService,
@@ -26,8 +29,10 @@ from agent.decision.command import (
     StopService,
 )
 from agent.decision.lease import Position
-from agent.decision.view import ServiceState
+from agent.decision.safeguards import CAUSE_SWITCHOVER
+from agent.decision.view import IntentKind, ServiceState
 from agent.engines.contract import (
+    PreparesPromotion,
     ServesReads,
     SupportsCheckpoint,
     SupportsHandover,
@@ -98,6 +103,8 @@ async def stop(context: ExecutorContext, command: StopService) -> str:
         service = context.require_service()
         if isinstance(service, SupportsCheckpoint) and not command.immediate:
             await service.flush()
+            if _has_switchover_ended(context, command):
+                raise ActionAbandoned("the switchover was refused or timed out during the checkpoint, so the primary keeps running")
         endpoints = context.endpoints if command.pauses_clients else None
         async with contextlib.nullcontext() if endpoints is None else endpoints.clients_paused():
             position = await _stop_service(context, command, context.unrestricted_guard(command, entry_id))
@@ -110,6 +117,11 @@ async def stop(context: ExecutorContext, command: StopService) -> str:
         result = "killed the service, because its demotion could not be verified," if has_exited else "demoted the service"
         return f"{result}{_position_suffix(context, position)}; {command.successor} has every write"
     return f"stopped the service cleanly{_position_suffix(context, position)}"
+
+
+def _has_switchover_ended(context: ExecutorContext, command: StopService) -> bool:
+    reading = context.runtime_state.reading
+    return command.cause == CAUSE_SWITCHOVER and reading is not None and all(i.kind is not IntentKind.SWITCHOVER for i in reading.intents)
 
 
 async def _stop_service(context: ExecutorContext, command: StopService, guard: Guard) -> Position | None:
@@ -164,7 +176,10 @@ async def start(context: ExecutorContext, command: StartService) -> str:
 
 async def stop_receiving(context: ExecutorContext, command: StopReceiving) -> str:
     async with _journaled(context, command) as entry_id:
-        position = await context.require_service().stop_receiving(context.unrestricted_guard(command, entry_id))
+        service = context.require_service()
+        if command.awaits_stream_end and not await cast("PreparesPromotion", service).wait_for_stream_end():
+            return "still receiving the primary's last WAL"
+        position = await service.stop_receiving(context.unrestricted_guard(command, entry_id))
         context.runtime_state.stopped_for_epoch = command.epoch
         context.runtime_state.stopped_at = position
     return f"stopped replication{_position_suffix(context, position)} for the election in epoch {command.epoch}"
@@ -181,6 +196,21 @@ async def follow(context: ExecutorContext, command: FollowLeader) -> str:
             context.runtime_state.is_stranded = True
             raise
     return f"now following {command.leader}"
+
+
+async def fetch_wal(context: ExecutorContext, command: FetchWal) -> str:
+    service = cast("PreparesPromotion", context.require_service())
+    async with _journaled(context, command) as entry_id:
+        context.runtime_state.stopped_for_epoch = None
+        is_complete = await service.fetch_wal(command.source, command.lsn, context.unrestricted_guard(command, entry_id))
+    if is_complete:
+        return f"fetched the WAL up to {format_lsn(command.lsn)} from {command.source}"
+    return f"could not fetch the last WAL from {command.source} in time, so that member needs a rewind"
+
+
+async def prepare_promotion(context: ExecutorContext, command: PreparePromotion) -> str:
+    await cast("PreparesPromotion", context.require_service()).prepare_promotion(command.sync_names)
+    return "no longer prepared for a promotion" if command.sync_names is None else "prepared for a promotion"
 
 
 async def rejoin(context: ExecutorContext, command: RejoinService) -> str:

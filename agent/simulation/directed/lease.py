@@ -366,4 +366,5 @@ def earlier_sync_set_is_restored_with_power_cut(scenario: Scenario) -> Script:
     scenario.inject_fault("power_off", candidate, 12.0)
     yield from _restore_after_sync_set_change(scenario, backup)
     scenario.isolate(holder)
+    scenario.partition(candidate.name, [third.name])  # or the elected standby would fetch the missing writes
     scenario.inject_fault("power_off", third, 0.5)

@@ -4,9 +4,6 @@ expect: {situation: stepping_down, rules: [shut-down], commands: [{StopService: 
 then:
   - at: 0.3s
     given: {service: {state: down, since: 0s ago, position: [3, 5128], is_position_final: true}, outcomes: {StopService: {ended: 0s ago}}}
-    expect: {situation: stepping_down, rules: [fence-crashed], commands: [FenceService]}
-  - at: 0.4s
-    given: {outcomes: {FenceService: {ended: 0s ago}}}
     expect:
       rules: [release-lease, stay-down]
       commands: [{VacateLease: {record.heir: pg2, record.final_position: [3, 5128]}}]

@@ -18,8 +18,8 @@ from pathlib import Path
 
 from tests.bench import machine, parts, report, results
 from tests.bench.busy_drivers import BusyDriver, create_driver
-from tests.bench.contenders import BUSY_CONTENDERS, Contender, Product
-from tests.bench.faults import BUSY_FAULTS, Fault
+from tests.bench.contenders import BUSY_CONTENDERS, SWITCHOVER_REFERENCES, Contender, Product
+from tests.bench.faults import ALL_BUSY_FAULTS, BUSY_FAULTS, Fault
 from tests.bench.results import MAX_REJOIN_S, Run
 from tests.bench.run import print_progress, sleep
 from tests.bench.table import BOUND_S
@@ -33,9 +33,11 @@ from tests.lab.steps import Disk
 from tests.polling import WAIT_LIMIT_S, eventually
 from tests.tidy import generate
 
+ALL_CONTENDERS = (*BUSY_CONTENDERS, *SWITCHOVER_REFERENCES)
 SETTLE_S = 3.0
 POLL_S = 0.25
 DEAD_HOST_FAULTS = (Fault.HOST_DEAD, Fault.HOST_DEAD_CONSUL_LEADER)
+STALL_SYNCHRONOUS_SENDER = """kill -STOP "$(sql "SELECT pid FROM pg_stat_replication WHERE sync_state = 'sync'")"; sleep 0.1"""
 SPARE_LABS = 3
 """How many labs of each contender may fail, or have a late sampler."""
 
@@ -69,7 +71,7 @@ def prepare(driver: BusyDriver, contender: Contender, fault: Fault) -> LabHost:
 
 
 def inject(driver: BusyDriver, fault: Fault, primary: LabHost) -> None:
-    if fault is Fault.SERVICE_KILLED:
+    if fault in (Fault.SERVICE_KILLED, Fault.STANDBY_AHEAD):
         primary.kill_service()
     elif fault in DEAD_HOST_FAULTS:
         primary.crash()
@@ -85,10 +87,14 @@ def run(driver: BusyDriver, contender: Contender, fault: Fault) -> Run:
     primary = prepare(driver, contender, fault)
     samples_before = read_samples(driver)
     earlier_rows = len(lab.client.ledger())
+    if fault is Fault.STANDBY_AHEAD:
+        driver.run_script(primary, STALL_SYNCHRONOUS_SENDER)
     fault_ns = now_ns()
     inject(driver, fault, primary)
     injected_ns = now_ns() + 100_000_000  # a stalled disk still completes the writes that it has begun
     recovered = wait_until(lambda: lab.has_write_since(injected_ns), BOUND_S)
+    is_protected = fault is Fault.STANDBY_AHEAD and wait_until(driver.has_synchronous_standby, MAX_REJOIN_S)
+    standby_s = round((now_ns() - fault_ns) / 1e9, 1) if is_protected else None
     repaired_ns = fault_ns
     if fault in {*DEAD_HOST_FAULTS, Fault.DISK_HANGS}:
         sleep(SETTLE_S)
@@ -118,6 +124,7 @@ def run(driver: BusyDriver, contender: Contender, fault: Fault) -> Run:
         blind_s=round(measures.blind_s(samples) - measures.blind_s(samples_before), 3),
         at=dt.datetime.now(tz=dt.UTC).isoformat(timespec="seconds"),
         rejoin_s=rejoin_s,
+        standby_s=standby_s,
     )
 
 
@@ -136,16 +143,19 @@ def run_lab(contender: Contender, faults: Sequence[Fault], logs: Path) -> Iterat
 
 
 def missing_faults(contender: Contender, faults: Iterable[Fault], directory: Path, runs: int) -> list[Fault]:
+    """Return one entry for each run that is missing."""
     cells = results.by_cell(results.load_runs(directory))
-    return [fault for fault in faults if len(cells.get((contender.name, fault), ())) < runs]
+    wanted = [fault for fault in faults if fault is Fault.SWITCHOVER or contender not in SWITCHOVER_REFERENCES]
+    return [fault for done in range(runs) for fault in wanted if len(cells.get((contender.name, fault), ())) <= done]
 
 
-def measure(contenders: Sequence[Contender], faults: Sequence[Fault], directory: Path, runs: int) -> None:
+def measure(contenders: Sequence[Contender], faults: Sequence[Fault], directory: Path, runs: int, *, in_one_lab: bool) -> None:
     """Perform the missing runs. The contenders alternate, so that a temporary slowdown of the machine affects them equally."""
     for _ in range(runs + SPARE_LABS):
         for contender in contenders:
             if missing := missing_faults(contender, faults, directory, runs):
-                for result in run_lab(contender, missing, directory / contender.name):
+                batch = missing if in_one_lab else sorted(set(missing), key=faults.index)
+                for result in run_lab(contender, batch, directory / contender.name):
                     results.append_run(directory, result)
                     print_progress(str(result))
 
@@ -153,22 +163,23 @@ def measure(contenders: Sequence[Contender], faults: Sequence[Fault], directory:
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.bench.busy", description=__doc__)
     parser.add_argument("--runs", type=int, default=5, help="runs per cell (default 5)")
-    parser.add_argument("--only", action="append", choices=[contender.name for contender in BUSY_CONTENDERS])
-    parser.add_argument("--fault", action="append", choices=[fault.value for fault in BUSY_FAULTS], help="only this fault")
+    parser.add_argument("--only", action="append", choices=[contender.name for contender in ALL_CONTENDERS])
+    parser.add_argument("--fault", action="append", choices=[fault.value for fault in ALL_BUSY_FAULTS], help="only this fault")
     parser.add_argument("--beside", metavar="COMMIT", action="append", default=[], help="also run this version of quorate")
+    parser.add_argument("--one-lab", action="store_true", help="perform all runs of a contender in one lab, which is quicker")
     parser.add_argument("--etcd", action="store_true", help="run quorate on etcd instead of Consul")
     parser.add_argument("--folder", type=Path, default=cache_bin().parent / "bench-runs" / "busy", help="where the runs are saved")
     parser.add_argument("--publish", action="store_true", help="update the README, if no cell lacks runs")
     options = parser.parse_args()
-    contenders = [contender for contender in BUSY_CONTENDERS if options.only is None or contender.name in options.only]
+    contenders = [contender for contender in ALL_CONTENDERS if options.only is None or contender.name in options.only]
     contenders += [replace(BUSY_CONTENDERS[0], release=commit) for commit in options.beside]
     if options.etcd:
         contenders = [replace(entry, coordinator="etcd") if entry.product is Product.QUORATE else entry for entry in contenders]
-    faults = [fault for fault in BUSY_FAULTS if options.fault is None or fault.value in options.fault]
+    faults = list(BUSY_FAULTS) if options.fault is None else [fault for fault in ALL_BUSY_FAULTS if fault.value in options.fault]
     if parts.prepare(contenders, print_progress):
         return 1
     with high_cpu_share():
-        measure(contenders, faults, options.folder, options.runs)
+        measure(contenders, faults, options.folder, options.runs, in_one_lab=options.one_lab)
     runs = results.load_runs(options.folder)
     sys.stdout.write(report.busy_tables(results.by_cell(runs), {contender.name: contender.name for contender in contenders}))
     if options.publish:
@@ -178,7 +189,7 @@ def main() -> int:
         print_progress(f"some cells have fewer than {options.runs} runs")
         return 1
     if options.publish:
-        published = tuple(run for run in runs if run.contender in report.BUSY_COLUMNS)
+        published = tuple(run for run in runs if run.contender in report.BUSY_COLUMNS and run.fault in BUSY_FAULTS)
         results.publish(results.Published(machine.describe(), published), results.PUBLISHED_BUSY)
         generate.main()
     return 0

@@ -7,8 +7,8 @@ import shlex
 from abc import ABC, abstractmethod
 from pathlib import Path
 
-from tests.bench import patroni
-from tests.bench.contenders import Contender, PatroniSettings
+from tests.bench import floor, patroni
+from tests.bench.contenders import Contender, PatroniSettings, Product
 from tests.bench.testbed import LEADER, as_postgres
 from tests.lab import busy
 from tests.lab.engines.postgres import BUSY_SETTINGS
@@ -59,6 +59,10 @@ class BusyDriver(ABC):
         primary = self.lab.primary()
         return primary if primary is not None and primary.psql(STANDBYS_SQL) == "2|t" else None
 
+    def has_synchronous_standby(self) -> bool:
+        primary = self.lab.primary()
+        return primary is not None and (primary.psql(STANDBYS_SQL) or "").endswith("|t")
+
     def run_script(self, host: LabHost, script: str) -> None:
         self.lab.run_script(host, script)
         if self.lab.script_failures:
@@ -79,6 +83,22 @@ class BusyQuorate(BusyDriver):
         token = '-H "Authorization: Bearer $(< "$QUORATE_TOKEN_FILE")"'
         self.run_script(primary, f"curl -sS --fail-with-body {token} --json '{body}' http://{primary.address}:{API_PORT}/api/v1/intents")
         eventually(lambda: self.lab.leader() != primary.name, WAIT_LIMIT_S, "another member has the lease")
+
+
+class BusyFloor(BusyQuorate):
+    """The servers that quorate has set up, without its agents, watchdogs and packet filters."""
+
+    def start(self) -> None:
+        super().start()
+        eventually(self.healthy_primary, WAIT_LIMIT_S, "both standbys stream")
+        for unit in ("agent", "watchdog"):
+            for host in self.lab.members():
+                host.kill_unit(unit, stay_dead=True)
+        for host in self.lab.members():
+            host.host.namespaces.nft("flush ruleset")
+
+    def switch_over(self, primary: LabHost) -> None:
+        floor.switch_over(self.lab, primary, self.run_script)
 
 
 class BusyPatroni(BusyDriver):
@@ -134,4 +154,6 @@ def _config_file(host: LabHost) -> Path:
 
 
 def create_driver(contender: Contender) -> BusyDriver:
+    if contender.product is Product.FLOOR:
+        return BusyFloor(contender)
     return BusyPatroni(contender, contender.settings) if isinstance(contender.settings, PatroniSettings) else BusyQuorate(contender)

@@ -23,6 +23,7 @@ class Product(enum.Enum):
     REPMGR = "repmgrd"
     SENTINEL = "Sentinel"
     KEEPALIVED = "keepalived"
+    FLOOR = "floor"
 
 
 @dataclass(frozen=True)
@@ -45,6 +46,8 @@ class PatroniSettings:
     retry_timeout_s: int = 10
     primary_start_timeout_s: int = 300
     session_checks: tuple[str, ...] = ()
+    is_strict: bool = False
+    """Whether no commit is acknowledged without a synchronous standby, as is the case for quorate's first commits after a switchover."""
 
     @property
     def period_s(self) -> float:
@@ -176,7 +179,9 @@ class Contender:
     def name(self) -> str:
         """The contender's name on the command line and in the stored results, such as `patroni-tuned-sync`."""
         tool = f"quorate-{self.service.name}" if self.product is Product.QUORATE else self.product.value.lower()
-        return "-".join(filter(None, (tool, self.category.replace(", ", "-"), self.release, self.coordinator.replace("consul", ""))))
+        strict = "strict" if isinstance(self.settings, PatroniSettings) and self.settings.is_strict else ""
+        parts = (tool, self.category.replace(", ", "-"), strict, self.release, self.coordinator.replace("consul", ""))
+        return "-".join(filter(None, parts))
 
     @property
     def category(self) -> str:
@@ -229,6 +234,11 @@ _ALL = (
 CONTENDERS: Mapping[str, Contender] = {contender.name: contender for contender in _ALL}
 BUSY_CONTENDERS = tuple(CONTENDERS[name] for name in ("quorate-postgres-defaults-sync", "patroni-defaults-sync", "patroni-tuned-sync"))
 """The columns of the comparison with a busy database, in which all have the recommended settings for Consul."""
+SWITCHOVER_REFERENCES = (
+    Contender(Product.FLOOR, POSTGRES, QuorateSettings(), is_tuned=False, is_sync=True),
+    Contender(Product.PATRONI, POSTGRES, PatroniSettings(is_strict=True), is_tuned=False, is_sync=True),
+)
+"""Further contenders with a busy database, of which only the switchover is measured."""
 
 
 def contenders_of(service: Service) -> list[Contender]:

@@ -15,6 +15,7 @@ class Fault(enum.Enum):
     AGENT_KILLED = "agent_killed"
     DISK_HANGS = "disk_hangs"
     SWITCHOVER = "switchover"
+    STANDBY_AHEAD = "standby_ahead"
 
     @property
     def heading(self) -> str:
@@ -43,3 +44,5 @@ BUSY_FAULTS = {
     Fault.SWITCHOVER: "switchover",
 }
 """The faults of the comparison with a busy database, and their descriptions."""
+ALL_BUSY_FAULTS = BUSY_FAULTS | {Fault.STANDBY_AHEAD: "Postgres is killed while the asynchronous standby is ahead"}
+"""Including those that are run only on request."""

@@ -31,6 +31,7 @@ def configuration(name: str, address: str, settings: PatroniSettings, data_dir: 
         "retry_timeout": settings.retry_timeout_s,
         "primary_start_timeout": settings.primary_start_timeout_s,
         "synchronous_mode": is_sync,
+        "synchronous_mode_strict": settings.is_strict,
         "postgresql": {"parameters": parameters},
     }
     return {

@@ -9,7 +9,7 @@ from pathlib import PurePosixPath
 
 from tests.bench import chart, table
 from tests.bench.contenders import BUSY_CONTENDERS, CONTENDERS, Product, contenders_of
-from tests.bench.faults import BUSY_FAULTS
+from tests.bench.faults import ALL_BUSY_FAULTS, BUSY_FAULTS, Fault
 from tests.bench.results import MAX_BLIND_S, Cells, Published, Run, by_cell
 from tests.bench.services import SERVICES
 
@@ -59,7 +59,10 @@ def busy_section(results: Published) -> str:
 def busy_tables(cells: Cells, columns: Mapping[str, str]) -> str:
     """Return the times of these contenders. `columns` has the heading for each contender's name."""
     downtimes = _busy_table(cells, columns, table.outage_cell, "write downtime in s")
-    return f"{downtimes}\n{_busy_table(cells, columns, table.rejoin_cell, 'all members back, in s')}"
+    tables = [downtimes, _busy_table(cells, columns, table.rejoin_cell, "all members back, in s")]
+    if ahead := {key: runs for key, runs in cells.items() if key[1] is Fault.STANDBY_AHEAD}:
+        tables.append(_busy_table(ahead, columns, table.standby_cell, "until a synchronous standby streams, in s"))
+    return "\n".join(tables)
 
 
 def _busy_table(cells: Cells, columns: Mapping[str, str], format_cell: Callable[[Sequence[Run]], str], title: str = "") -> str:
@@ -68,7 +71,7 @@ def _busy_table(cells: Cells, columns: Mapping[str, str], format_cell: Callable[
             return table.NOT_MEASURED
         return format_cell(runs) if any(run.failed_over or run.recovered for run in runs) else "no failover"
 
-    rows = {description: [cells.get((name, fault), ()) for name in columns] for fault, description in BUSY_FAULTS.items()}
+    rows = {description: [cells.get((name, fault), ()) for name in columns] for fault, description in ALL_BUSY_FAULTS.items()}
     return table.markdown([title, *columns.values()], [[description, *map(cell, row)] for description, row in rows.items() if any(row)])
 
 

@@ -43,6 +43,8 @@ class Run:
     """The share of the machine's CPU time that was in use before the fault, if it was measured."""
     rejoin_s: float | None = None
     """With a busy database: the time until all members were back, or None if that took more than MAX_REJOIN_S."""
+    standby_s: float | None = None
+    """If the asynchronous standby was ahead: the time until a synchronous standby streamed, or None as above."""
 
     @property
     def is_valid(self) -> bool:

@@ -46,7 +46,14 @@ def rejoin_times_s(runs: Iterable[Run]) -> list[float]:
 
 def rejoin_cell(runs: Sequence[Run]) -> str:
     """Format the time until all members were back as `median (min-max)`."""
-    times_s = rejoin_times_s(runs)
+    return _times_cell(rejoin_times_s(runs))
+
+
+def standby_cell(runs: Sequence[Run]) -> str:
+    return _times_cell(sorted(math.inf if run.standby_s is None else run.standby_s for run in runs))
+
+
+def _times_cell(times_s: Sequence[float]) -> str:
     median, shortest, longest = (
         f"> {MAX_REJOIN_S:.0f}" if value == math.inf else f"{value:.1f}" for value in (statistics.median(times_s), times_s[0], times_s[-1])
     )

@@ -44,7 +44,7 @@ class Result:
 
 
 class Applications:
-    """The applications of one scenario: `postgres`, `redis` or `sentinel`. They end with their host."""
+    """The applications of one scenario: `postgres`, `redis`, `jobs` or `sentinel`. They end with their host."""
 
     def __init__(self, host: Host, directory: Path, arguments: list[str], environment: Mapping[str, str]) -> None:
         libraries = require_part("client libraries")
@@ -55,7 +55,9 @@ class Applications:
         (directory / "App.java").write_text((APPS / "App.java").read_text().replace("// SNIPPET", manual_script("JDBC", PAGE, "java")))
         java = ("-Xmx128m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-cp", f"{libraries}/jars/*")
         commands = {"python": [sys.executable, APPS / "app.py"], "node": [shutil.which("node"), APPS / "app.js"]}
-        if arguments[0] != "redis":
+        if arguments[0] == "jobs":
+            del commands["python"]
+        if arguments[0] in ("postgres", "sentinel"):
             commands["java"] = [shutil.which("java"), *java, directory / "App.java"]
         if arguments[0] == "sentinel":
             commands["go"] = [libraries / "go-redis-app"]

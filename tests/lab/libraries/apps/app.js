@@ -11,10 +11,10 @@ function snippet(name, names) {
   return new Function("require", `${text}; return { ${names} };`)(require);
 }
 
-async function repeat(name, work) {
+async function repeat(name, work, pauseMs = () => 200) {
   for (let number = 1; ; number++) {
     await work(number).then(() => log(name, "ok", number), (error) => log(name, "error", number, String(error.code || error.message)));
-    await sleep(200);
+    await sleep(pauseMs(number));
   }
 }
 
@@ -42,6 +42,11 @@ const scenarios = {
     const { addJob, startWorker } = snippet("bullmq", "addJob, startWorker");
     repeat("BullMQ", (number) => addJob(`job-${number}`, { number }, jobOptions(number)));
     startWorker(async (job) => log("BullMQ: worker", "ok", job.data.number));
+  },
+  // Fills a queue that has no worker, and then keeps adding jobs.
+  jobs(count) {
+    const { addJob } = snippet("bullmq", "addJob");
+    repeat("BullMQ", (number) => addJob(`job-${number}`, { number }), (number) => (number < count ? 0 : 20));
   },
   sentinel(hosts, name) {
     const Redis = require("ioredis");

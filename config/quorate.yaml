@@ -639,7 +639,7 @@ groups:                                # failover groups, each with one lease an
       #data_dir: /var/lib/postgresql/15/main   # data directory (PGDATA); the Postgres user must be able to write to its parent
       #config_file: /etc/postgresql/15/main/postgresql.conf   # if it is outside data_dir (as on Debian)
       bin_dir: /usr/lib/postgresql/15/bin   # directory of pg_ctl, pg_rewind and pg_basebackup; default: search PATH
-      socket_dir: /run/postgresql      # directory of the Unix socket
+      socket_dir: /run/postgresql      # directory of the Unix socket; this key and the next must match postgresql.conf
       port: 5432
       #published_port: 15432           # port for clients and other nodes if it differs, for example in a container
       os_user: postgres                # system user that runs Postgres; default: the agent's user

@@ -162,8 +162,9 @@ def create(
 ) -> None:
     """Initialise the database of a new PostgreSQL group.
 
-    Also creates quorate's roles. It is safe to run on every member before each start of the agent, as in a sidecar. Only the first member
-    creates a database, and only if the group was never bootstrapped and all other agents report that they have no data.
+    Also creates quorate's roles. Run it as the database's user. It is safe to run on every member before each start of the agent, as in a
+    sidecar. Only the first member creates a database, and only if the group was never bootstrapped and all other agents report that they
+    have no data.
 
     After the loss of all hosts, run it with --from-backup on the first member. Without --to, everything in the WAL archive is restored.
     For Redis, run it on one member before its agent is started, to restore a snapshot. While the original group is alive, add --copy.

@@ -3,8 +3,8 @@
 Each node observes everything itself, but the record of sent notifications is shared. The node that reported a problem also reports its
 resolution, unless it is gone, so nodes with different views never contradict each other in turn.
 
-Each channel has one key. A message stays there until it is sent, and another node sends it if its own cannot. Everything is bounded, and an
-unreadable value is treated as empty.
+Each channel has one key for its log. A message stays there until it is sent, and another node sends it if its own cannot. Everything is
+bounded, and an unreadable value is treated as empty.
 """
 
 from __future__ import annotations
@@ -92,14 +92,43 @@ class VersionedLog:
 
     sent_log: NotificationLog = EMPTY_LOG
     index: int = 0
+    shared: tuple[tuple[str, Notice], ...] = ()
+    """The leader changes that the nodes have last shared, with their marks."""
+
+    def concurrent_with(self, events: Iterable[PendingEvent]) -> dict[str, Notice]:
+        """Return the other nodes' leader changes that are not notified yet, and happened at about the same time as one of `events`."""
+        own = {event.mark: event.notice.wall_s for event in events if event.mark}
+        return {
+            mark: notice
+            for mark, notice in self.shared
+            if mark not in own and mark not in self.sent_log.marks
+            if any(abs(notice.wall_s - wall_s) <= 2 * EVENT_BATCH_DELAY_S for wall_s in own.values())
+        }
+
+
+@dataclass(frozen=True, slots=True)
+class SharedEvents:
+    """The leader changes that one node is about to notify, by mark. The first node that sends its own includes those of the others."""
+
+    notices: Mapping[str, Notice]
 
 
 def parse_logs(snapshot: Snapshot) -> dict[str, VersionedLog]:
     """Return the log of each channel in the snapshot."""
-    return {
-        key.removeprefix(KEY_PREFIX): VersionedLog(decode(NotificationLog, entry.value) or EMPTY_LOG, entry.index)
-        for key, entry in snapshot.entries.items()
-    }
+    logs: dict[str, VersionedLog] = {}
+    for key, entry in snapshot.entries.items():
+        channel, _, node = key.removeprefix(KEY_PREFIX).partition("/")
+        stored = logs.get(channel, VersionedLog())
+        if not node:
+            logs[channel] = replace(stored, sent_log=decode(NotificationLog, entry.value) or EMPTY_LOG, index=entry.index)
+        elif (events := decode(SharedEvents, entry.value)) is not None:
+            logs[channel] = replace(stored, shared=(*stored.shared, *events.notices.items()))
+    return logs
+
+
+def share_operation(channel: str, node: str, notices: Mapping[str, Notice]) -> Operation:
+    """Build the operation that shares a node's leader changes. They have their own key, because 0.4.0 reads no log with a new field."""
+    return Operation(Verb.SET, f"{KEY_PREFIX}{channel}/{node}", value=encode(SharedEvents(notices)))
 
 
 def write_operation(channel: str, sent_log: NotificationLog, index: int) -> Operation:

@@ -6,7 +6,9 @@ coordinator every node sends, because a duplicate is better than none. Those not
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable, Iterable
+from dataclasses import replace
 
 from agent.configuration.sections.notifications import Channel
 from agent.coordination.coordinator import Committed, Coordinator
@@ -24,10 +26,11 @@ from agent.notifications.dedup import (
     due_notices,
     parse_logs,
     restart_observations,
+    share_operation,
     update_observations,
     write_operation,
 )
-from agent.notifications.notices import build_message
+from agent.notifications.notices import MAX_NOTICES, build_message
 from agent.notifications.outbox import Outbox
 from agent.reporting.events import Event
 from agent.toolkit.clock import Clock
@@ -35,6 +38,7 @@ from agent.toolkit.errors import CoordinationError
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
 REQUEST_TIMEOUT_S = 5.0
+SHARE_TIMEOUT_S = 1.0
 MAX_PENDING_EVENTS = 200
 MAX_EVENT_AGE_S = 60.0
 TAKEOVER_AFTER_S = 30.0
@@ -71,6 +75,7 @@ class ChannelDispatcher:
         """When this node first saw each stored item. Ages are measured only by this node's clock."""
         self._observed: dict[str, ObservedCondition] = {}
         self._pending_events: tuple[PendingEvent, ...] = ()
+        self._shared_marks: frozenset[str] = frozenset()
         self._dropped_events = 0
 
     # ------------------------------------------------------------ inputs
@@ -132,11 +137,14 @@ class ChannelDispatcher:
         )
         if due_now is None:
             if not is_disconnected:
+                await self._share(events)
                 await self._sync_log(reachable_nodes, first_seen, now)
             return
-        message = build_message(self._clock.nonce(), self._node, wall_s, self._link, due_now.notices, self._dropped_events)
+        concurrent = self._stored.concurrent_with(events)
+        notices = (*due_now.notices, *concurrent.values())
+        message = build_message(self._clock.nonce(), self._node, wall_s, self._link, notices, self._dropped_events)
         reported_count = self._dropped_events + len(events)
-        marks = tuple(event.mark for event in events if event.mark)
+        marks = (*(event.mark for event in events if event.mark), *concurrent)
         written = await self._write(self._stored.sent_log.with_message(due_now.notified, message, marks))
         if written is False:
             return  # another node wrote first; the next poll finds what is still due
@@ -149,6 +157,14 @@ class ChannelDispatcher:
             self._unrecorded |= {key: due_now.notified.get(key) for key in changed}
         self._forget_events(reported_count)
         self.outbox.put(message)
+
+    async def _share(self, events: tuple[PendingEvent, ...]) -> None:
+        """Show this node's leader changes to the others, once, so that the failovers after the loss of a host make one message."""
+        notices = {event.mark: event.notice for event in events[-MAX_NOTICES:] if event.mark}
+        if notices.keys() - self._shared_marks:
+            self._shared_marks = frozenset(notices)
+            with contextlib.suppress(CoordinationError):
+                await self._coordinator.transact((share_operation(self.name, self._node, notices),), SHARE_TIMEOUT_S)
 
     def _forget_events(self, count: int) -> None:
         """Remove `count` events from the front of the pending queue, minus any that have already been dropped from it.
@@ -193,5 +209,5 @@ class ChannelDispatcher:
             return None
         self._unrecorded = {}
         if outcome.index > self._stored.index:  # otherwise this node has already read a later write
-            self._stored = VersionedLog(sent_log, outcome.index)
+            self._stored = replace(self._stored, sent_log=sent_log, index=outcome.index)
         return True

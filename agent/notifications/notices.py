@@ -1,6 +1,6 @@
 """Notifications as values, as text and as JSON. Pure.
 
-The first line of the text states the severity and the problem, and the second the action. docs/notifications.md describes the JSON; within
+The text states the severity and the problem first, and then the action. docs/notifications.md describes the JSON; within
 one VERSION, fields are only added.
 """
 
@@ -12,8 +12,9 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from enum import StrEnum
 
+from agent.decision.event_kind import ConditionKind
 from agent.reporting.status import Level
-from agent.toolkit.text import clean
+from agent.toolkit.text import clean, enumeration
 from agent.toolkit.time_text import format_timestamp
 from agent.toolkit.units import format_elapsed
 
@@ -138,17 +139,44 @@ def title_of(message: Message) -> str:
 def text_of(message: Message, wall_s: float) -> str:
     """Return the full text. `wall_s` is the current time, so that a delayed message can include its original times."""
     is_late = wall_s - message.wall_s > DELAYED_AFTER_S
-    lines = [line for notice in message.notices for line in _lines(notice, is_late=is_late)]
+    lines = _lines(message.notices, is_late=is_late)
     lines += [f"and {message.more} more"] if message.more else []
     lines += [f"This notification was delayed by {format_elapsed(wall_s - message.wall_s)}."] if is_late else []
     return "\n".join([*lines, *filter(None, (message.remark, message.link))])
 
 
-def _lines(notice: Notice, *, is_late: bool) -> list[str]:
+@dataclass(frozen=True, slots=True)
+class _Paragraph:
+    """The problems that have one remedy. `groups_by_finding` has the further findings of groups that already have a headline."""
+
+    remedy: str
+    headlines: list[str] = field(default_factory=list)
+    groups_by_finding: dict[str, list[str]] = field(default_factory=dict)
+
+    def lines(self) -> list[str]:
+        further = (f"Also in {enumeration(groups)}: {finding}" for finding, groups in self.groups_by_finding.items())
+        return [*self.headlines, *further, *filter(None, (self.remedy,))]
+
+
+def _lines(notices: tuple[Notice, ...], *, is_late: bool) -> list[str]:
+    """Return a line for each problem, and one for its remedy. A group's state, a further finding and a remedy are not repeated."""
+    paragraphs: dict[str | int, _Paragraph] = {}
+    states: set[tuple[str, str]] = set()
+    for number, notice in enumerate(notices):
+        remedy = f"{notice.todo}: {notice.command}" if notice.command and notice.todo else notice.todo
+        paragraph = paragraphs.setdefault(remedy or number, _Paragraph(remedy))
+        if notice.event == ConditionKind.AT_RISK and notice.why and (notice.subject, notice.sentence) in states:
+            paragraph.groups_by_finding.setdefault(notice.why, []).append(notice.subject)
+        else:
+            paragraph.headlines.append(_headline(notice, is_late=is_late))
+        states.add((notice.subject, notice.sentence))
+    return [line for paragraph in paragraphs.values() for line in paragraph.lines()]
+
+
+def _headline(notice: Notice, *, is_late: bool) -> str:
     time_prefix = f"({datetime.fromtimestamp(notice.wall_s, UTC):%H:%M} UTC) " if is_late else ""
-    todo = f"{notice.todo}: {notice.command}" if notice.command and notice.todo else notice.todo
     labels = f" [{', '.join(f'{name}={value}' for name, value in sorted(notice.labels.items()))}]" if notice.labels else ""
-    return [f"{notice.severity} {time_prefix}{notice.line}{labels}", *([todo] if todo else [])]
+    return f"{notice.severity} {time_prefix}{notice.line}{labels}"
 
 
 # ------------------------------------------------------------------ as JSON

@@ -9,7 +9,7 @@ from agent.decision.severity import SKIPPED, Severity, severity_of
 from agent.reporting.backup_status import BackupStatus
 from agent.reporting.status import CheckStatus, GateStatus, Level, OtherCheck, OtherNode, StatusDocument, Step, Verdict, urgency
 from agent.reporting.traffic_verdict import traffic_verdict
-from agent.toolkit.text import pluralise
+from agent.toolkit.text import enumeration, pluralise
 from agent.toolkit.units import format_elapsed
 from checks.base import Status
 
@@ -79,8 +79,8 @@ def _problem(document: StatusDocument, name: str, results: Mapping[str, CheckSta
     nodes = sorted(node for node, result in results.items() if result.status == status) or sorted(results)
     reporting_node = document.node if document.node in nodes else nodes[0]
     severity = Severity.CRITICAL if is_critical else severity_of(status, results[reporting_node].severity) or Severity.WARNING
-    *first, last = nodes if len(nodes) <= MAX_NODES_NAMED else (f"{len(nodes)} nodes",)
-    seen_by = f" as seen by {' and '.join(filter(None, (', '.join(first), last)))}" if document.others else ""
+    observers = enumeration(nodes) if len(nodes) <= MAX_NODES_NAMED else f"{len(nodes)} nodes"
+    seen_by = f" as seen by {observers}" if document.others else ""
     step = Step(f"To re-run the check{f', run on {reporting_node}' if document.others else ''}", f"quorate check {name}")
     return CheckProblem(
         status, severity, Verdict(_level(status, severity), f"{name} is {status}{seen_by}", results[reporting_node].sentence, step)

@@ -9,6 +9,7 @@ from agent.coordination.health_report import ReportedCheck, ReportedCloudspace, 
 from agent.policies.gates import Component, ComponentHealth, GateDecision, GateSpec, GateState, components_of
 from agent.reporting.status import CloudspacePlace, GateStatus, HaStatus, NeedStatus
 from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.text import enumeration
 from agent.toolkit.units import format_elapsed
 from checks.base import Status
 
@@ -61,12 +62,15 @@ def _need_status(component: Component, decision: GateDecision, checks: Mapping[s
 
 
 def _node_messages(component: Component, checks: Mapping[str, ReportedCheck]) -> Iterator[str]:
+    nodes_by_result: dict[str, list[str]] = {}
     for node in component.nodes:
         check = checks.get(node)
         if check is None:
             yield f"{node} is unreachable"
         elif check.status is not Status.HEALTHY:
-            yield f"{node} reports {check.status.value}: {check.sentence}"
+            nodes_by_result.setdefault(f"{check.status.value}: {check.sentence}", []).append(node)
+    for result, nodes in nodes_by_result.items():
+        yield f"{enumeration(nodes)} {'reports' if len(nodes) == 1 else 'report'} {result}"
 
 
 def _with_advice(need: NeedStatus, component: Component, health: ComponentHealth, checks: Mapping[str, ReportedCheck]) -> NeedStatus:

@@ -45,6 +45,11 @@ def abridged(items: Sequence[object], limit: int) -> str:
     return ", ".join(map(str, items[:limit])) + more
 
 
+def enumeration(items: Sequence[str]) -> str:
+    """Return "a", "a and b", or "a, b and c"."""
+    return " and ".join(filter(None, (", ".join(items[:-1]), *items[-1:])))
+
+
 def as_suffix(text: str) -> str:
     """Return the cleaned text after a colon, for appending to a message, or "" if it is empty."""
     line = clean(text)

@@ -224,3 +224,19 @@ async def test_channel_receives_only_its_severities_and_labels(pair: NodePair, s
         for node in pair.nodes:
             node.outbox.messages.clear()
     assert sent == stages
+
+
+@pytest.mark.parametrize("delay_s", [0.0, 1.5])
+async def test_failovers_to_different_nodes_at_the_same_time_are_one_message(pair: NodePair, delay_s: float) -> None:
+    audit = EventLog(pair.clock, structlog.get_logger())
+
+    async def fail_over(node: Node, group: str, polls: int) -> None:
+        node.dispatcher.on_event(audit.note(EventKind.LEADER_CHANGED, group, 3, "a new leader"))
+        for _ in range(polls):
+            await pair.poll(UP, 0.5)
+
+    await fail_over(pair.nodes[0], "main", int(delay_s * 2))
+    await fail_over(pair.nodes[1], "cache", 20)
+    await fail_over(pair.nodes[0], "edge", 20)
+    subjects = [sorted(notice.subject for notice in message.notices) for node in pair.nodes for message in node.outbox.messages]
+    assert sorted(subjects) == [["cache", "main"], ["edge"]]

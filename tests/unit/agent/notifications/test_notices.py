@@ -98,3 +98,25 @@ def test_text_from_a_monitored_server_is_sanitised() -> None:
     assert notice.why == "<!channel> @all see [the page](http://evil.example.test) main takes writes again [2J"
     assert escape_for_chat(notice.why).startswith("&lt;!channel&gt; @\u200ball see [the page]\u200b(http")
     assert escape_for_chat("anna@example.test") == "anna@example.test"
+
+
+def test_findings_and_remedies_that_several_groups_share_are_written_once() -> None:
+    def at_risk(group: str, why: str, todo: str, age_s: float) -> Notice:
+        return Notice(ConditionKind.AT_RISK.value, group, Stage.BEGAN, Level.FAIR, f"{group}: DEGRADED", WALL_S - age_s, why, todo)
+
+    notices = (
+        *(at_risk(group, why, "start n1", age_s) for group, age_s in (("a", 60), ("b", 59)) for why in ("no quorum", "n1 is down")),
+        *(at_risk(group, "Consul has 2 servers", "repair Consul", age_s) for group, age_s in (("a", 50), ("b", 40))),
+        replace(WEB, wall_s=WALL_S - 45),
+    )
+    body = webhook_body(build_message("m1", "pg2", WALL_S, "", notices), WALL_S)
+    assert body["text"].splitlines() == [
+        "[WARNING] a: DEGRADED; no quorum",
+        "[WARNING] b: DEGRADED; no quorum",
+        "Also in a and b: n1 is down",
+        "start n1",
+        "Also in a and b: Consul has 2 servers",
+        "repair Consul",
+        "[WARNING] web is unhealthy: nobody answers",
+    ]
+    assert len(body["notices"]) == len(notices)

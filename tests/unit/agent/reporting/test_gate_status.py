@@ -35,7 +35,7 @@ def test_blocking_need_is_listed_first_with_its_age_and_next_step() -> None:
             "not well",
             blocks=True,
             since_wall_s=WALL_S - 30,
-            sentence="n1 reports unhealthy: nobody answers; n2 reports unhealthy: nobody answers",
+            sentence="n1 and n2 report unhealthy: nobody answers",
             todo="To re-run the check on n1: quorate check west",
             suggests_rerun=True,
         ),

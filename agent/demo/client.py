@@ -61,6 +61,15 @@ async def wait_for_group(api: Mapping[str, str], timeout_s: float) -> str:
     return leader
 
 
+async def wait_for_checks(api: Mapping[str, str], count: int, timeout_s: float) -> None:
+    """Wait until every agent has run this many checks. Raises NotReady."""
+    async for _ in Polling(timeout_s, POLL_S):
+        statuses = [await fetch_status(address) for address in api.values()]
+        if all(status is not None and sum(check.last_run_wall_s is not None for check in status.checks) == count for status in statuses):
+            return
+    raise NotReady(f"the checks did not start within {timeout_s:.0f} s")
+
+
 async def wait_until_streaming(api: Mapping[str, str], node: str, timeout_s: float) -> bool:
     """Wait until `node` streams as a standby of another leader."""
 

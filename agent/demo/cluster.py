@@ -28,6 +28,7 @@ from agent.toolkit.threads import in_thread
 GROUP = "main"
 MEMBERS = ("pg1", "pg2", "pg3")
 MAX_EXITS = 2
+DEFAULT_LEVELS: tuple[str, ...] = ("deep",)
 
 Progress = Callable[[str], None]
 
@@ -44,14 +45,16 @@ class Cluster:
         self.directory.chmod(0o755)
         self._preparing: asyncio.Future[None] | None = None
         self._closing = False
+        self._levels = DEFAULT_LEVELS
         self.supervisor = Supervisor()
         self.servers: dict[str, PostgresServer] = {}
         self.api = {name: f"127.0.0.1:{free_port()}" for name in MEMBERS}
         self.config_file = self.directory / "quorate.yaml"
         self.coordination = self.directory / "coordination.sqlite"
 
-    async def prepare(self) -> None:
-        """Create a Postgres cluster and two copies of it, all stopped and sealed, and write the configuration file."""
+    async def prepare(self, levels: tuple[str, ...] = DEFAULT_LEVELS) -> None:
+        """Create a Postgres cluster and two copies of it, all stopped and sealed, and a configuration with checks at these levels."""
+        self._levels = levels
         self._preparing = in_thread(self._create_servers)
         await asyncio.shield(self._preparing)
         self._write_configuration()
@@ -93,20 +96,23 @@ class Cluster:
         for role, password in PASSWORDS.items():
             (secrets / role).write_text(password + "\n", encoding="utf-8")
             (secrets / role).chmod(0o600)
-        self.config_file.write_text(yaml.safe_dump(self._configuration(secrets), sort_keys=False), encoding="utf-8")
+        self._write_file()
+
+    def _write_file(self) -> None:
+        self.config_file.write_text(yaml.safe_dump(self._configuration(self.directory / "secrets"), sort_keys=False), encoding="utf-8")
 
     def _configuration(self, secrets: Path) -> dict[str, object]:
         return {
             "state_dir": str(self.directory / "state"),
             "coordination": {"local": {"path": str(self.coordination)}},
             "nodes": {name: {"address": "127.0.0.1", "api": self.api[name]} for name in MEMBERS},
-            "checks": {f"{name}-alive": self._check_config(name, secrets) for name in MEMBERS},
+            "checks": {f"{name}-{level}": self._check_config(name, level, secrets) for name in MEMBERS for level in self._levels},
             "groups": {GROUP: self._group_config(secrets)},
         }
 
-    def _check_config(self, name: str, secrets: Path) -> dict[str, object]:
+    def _check_config(self, name: str, level: str, secrets: Path) -> dict[str, object]:
         dsn = f"host=127.0.0.1 port={self.servers[name].port} user=quorate dbname=postgres"
-        return {"type": "postgres", "level": "deep", "dsn": dsn, "password_file": str(secrets / "quorate"), "on": [name], "every": "1s"}
+        return {"type": "postgres", "level": level, "dsn": dsn, "password_file": str(secrets / "quorate"), "on": [name], "every": "1s"}
 
     def _group_config(self, secrets: Path) -> dict[str, object]:
         def login(role: str) -> dict[str, str]:
@@ -156,6 +162,13 @@ class Cluster:
     def start_agent(self, name: str) -> None:
         command = [sys.executable, "-m", "agent", "agent", "--config", str(self.config_file), "--node", name]
         self.supervisor.start(Program(f"agent {name}", command, self.directory / f"{name}.agent.log", self.environment))
+
+    def set_checks(self, levels: tuple[str, ...]) -> None:
+        """Give each member checks at these levels, and make the running agents reload."""
+        self._levels = levels
+        self._write_file()
+        for name in MEMBERS:
+            self.supervisor.send_signal(f"agent {name}", signal.SIGHUP)
 
     def kill_service(self, name: str) -> None:
         """Send SIGKILL to all processes of this member's Postgres at once."""

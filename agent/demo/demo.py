@@ -31,6 +31,7 @@ from agent.toolkit.polling import Polling
 from agent.toolkit.text import without_controls
 from agent.toolkit.waiting import cancel_and_wait
 
+LEVELS = ("liveness", "readiness", "deep")
 READY_TIMEOUT_S = 120.0
 ERROR_POLL_S = 1.0
 LASTING_ERROR_S = 15.0
@@ -125,11 +126,14 @@ async def _wait_for_start(cluster: Cluster) -> str:
 
 
 async def _run(cluster: Cluster, *, watch: bool, output: str) -> DemoResult:
-    await cluster.prepare()
+    await cluster.prepare(levels=())  # a check would count the time until its server has started as an outage
     print_progress("… starting three agents and three watchdogs")
     cluster.start()
     leader = await _wait_for_start(cluster)
     print_progress(f"… {leader} is the primary, with two streaming standbys")
+    cluster.set_checks(LEVELS)
+    await client.wait_for_checks(cluster.api, len(LEVELS), READY_TIMEOUT_S)
+    print_progress(f"… each node checks its Postgres for liveness, for readiness and in depth; see http://{cluster.api[leader]}/metrics")
     timeline = Timeline(on_step=lambda event: print_progress(_format_step(timeline, event)))
     event_readers = [asyncio.create_task(follow_events(name, cluster.api[name], timeline)) for name in MEMBERS]
     writer = Writer(servers_of(cluster.conninfo(), table="quorate_demo"), 0.02, SystemClock())
@@ -195,8 +199,9 @@ def _quorate_command() -> str:
 async def _watch(cluster: Cluster) -> None:
     """Keep the group running until Ctrl-C or SIGTERM."""
     print_progress(f"… web UI: http://{cluster.api[MEMBERS[0]]}/ (press Ctrl-C to stop and clean up)")
+    print_progress(f"… Prometheus metrics: http://{cluster.api[MEMBERS[0]]}/metrics")
     print_progress("… to see the status, or to run and measure another failover, use another terminal:")
-    for args in ("status", f"drill {GROUP} switchover --now", f"drill {GROUP} kill --now"):
+    for args in ("status --details", "uptime", f"drill {GROUP} switchover --now", f"drill {GROUP} kill --now"):
         print_progress(f"    {_quorate_command()} {args} --config {shlex.quote(str(cluster.config_file))}")
     stop_requested = asyncio.Event()
     loop = asyncio.get_running_loop()

@@ -70,8 +70,8 @@ async def running_server(counts: Counter[str]) -> AsyncIterator[None]:
 
 def configure(cluster: Cluster, reloads: int) -> None:
     config = yaml.safe_load(cluster.config_file.read_text(encoding="utf-8"))
-    postgres = config["checks"][f"{NODE}-alive"] | {"every": f"{EVERY_S}s"}
-    checks = {f"{NODE}-alive": postgres}
+    postgres = config["checks"][f"{NODE}-deep"] | {"every": f"{EVERY_S}s"}
+    checks = {f"{NODE}-deep": postgres}
     for number in range(1, CHECKS):
         http = {"type": "http", "url": f"http://127.0.0.1:{PORT}/flap/{number}", "rise": 1, "fall": 1}
         kind = (postgres, http, {"type": "tcp", "address": f"127.0.0.1:{PORT}"})[number % 3]

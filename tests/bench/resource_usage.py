@@ -81,7 +81,7 @@ def configure(cluster: Cluster, consul_url: str, target: Target, count: int) -> 
     config = yaml.safe_load(cluster.config_file.read_text(encoding="utf-8"))
     checks = {}
     for name in MEMBERS[:2]:
-        kinds = (config["checks"][f"{name}-alive"], {"type": "http", "url": f"{target.url}/"}, {"type": "tcp", "address": target.address})
+        kinds = (config["checks"][f"{name}-deep"], {"type": "http", "url": f"{target.url}/"}, {"type": "tcp", "address": target.address})
         # Postgres starts a process for each run, so more of these checks at 5 s would measure only the server's load on this machine.
         intervals = (f"{EVERY_S * max(1, count // CHECKS)}s", f"{EVERY_S}s", f"{EVERY_S}s")
         checks |= {f"{name}-{number}": {**kinds[number % 3], "on": [name], "every": intervals[number % 3]} for number in range(count)}

@@ -8,9 +8,12 @@ import re
 import subprocess
 import sys
 import tempfile
+import urllib.request
 from pathlib import Path
 
 import pytest
+
+from tests.polling import WAIT_LIMIT_S, eventually
 
 pytestmark = pytest.mark.extended
 
@@ -47,3 +50,24 @@ def test_a_group_that_cannot_start_ends_the_demo_early_with_the_cause(program, c
     (message,) = (line for line in result.stderr.splitlines() if not line.startswith("…"))
     assert result.returncode == 1
     assert re.match(rf"quorate: the group cannot start\. {cause}", message)
+
+
+def test_watched_demo_has_checks_at_each_level_and_no_outage_but_the_kill(tmp_path):
+    log = tmp_path / "log"
+    with (
+        log.open("w") as output,
+        subprocess.Popen([sys.executable, "-m", "agent", "demo", "--watch"], stdout=output, stderr=output) as demo,
+    ):
+        try:
+            config = eventually(lambda: re.search(r"--config (\S+)\n", log.read_text()), what=f"the demo is watched; see {log}")[1]
+            with urllib.request.urlopen(re.search(r"http://\S+/metrics", log.read_text())[0], timeout=WAIT_LIMIT_S) as response:  # noqa: S310
+                metrics = response.read().decode()
+            command = [sys.executable, "-m", "agent", "uptime", "--output", "json", "--config", config]
+            uptime = json.loads(subprocess.run(command, check=True, capture_output=True, timeout=WAIT_LIMIT_S).stdout)
+        finally:
+            demo.terminate()
+    killed = re.search(r"kill +0.0 ms +(\w+)", log.read_text())[1]
+    spared = [row for row in uptime["subjects"] if row["kind"] == "check" and row["node"] != killed]
+    assert [(row["down_s"], row["outages"]) for row in spared] == [(0, 0)] * 6
+    assert [row["outages"] for row in uptime["subjects"] if row["kind"] == "group"] == [1], uptime["outages"]
+    assert set(re.findall(r'^quorate_check_status\{.*level="(\w+)"', metrics, re.MULTILINE)) == {"liveness", "readiness", "deep"}

@@ -114,7 +114,8 @@ class FakeCluster:
         progress("made")
         clusters.append(self)
 
-    async def prepare(self) -> None:
+    async def prepare(self, levels) -> None:
+        del levels
         self.calls.append("prepared")
         if self.error is not None:
             raise self.error
@@ -140,9 +141,9 @@ def fake_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.usefixtures("fake_cluster")
 async def test_failure_closes_the_cluster(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     class FailingCluster(FakeCluster):
-        async def prepare(self) -> None:
+        async def prepare(self, levels) -> None:
             self.error = QuorateError("initdb failed")
-            await super().prepare()
+            await super().prepare(levels)
 
     monkeypatch.setattr(demo_module, "Cluster", FailingCluster)
     with pytest.raises(QuorateError, match="initdb failed"):

@@ -60,6 +60,7 @@ SHARDS = {
     "maintenance": _below("lab/installation/test_", "maintenance"),
     "migration": _below("lab/installation/test_", "migration group_procedures"),
     "upgrades": _below("lab/installation/test_", "upgrades"),
+    "ansible": _below("lab/installation/test_", "ansible"),
     "containers": _below("lab/installation/test_", "compose containers swarm"),
     "installation": _below("lab/", "installation/"),
     "kubernetes-downtime": _below("lab/kubernetes/test_", "downtime"),

@@ -4,7 +4,18 @@ from __future__ import annotations
 
 from pathlib import Path, PurePosixPath
 
-_CONFIG_ENTRIES = ("catalog", "compose", "consul", "examples", "kubernetes", "logrotate", "quorate.yaml", "schema.json", "systemd")
+_CONFIG_ENTRIES = (
+    "ansible",
+    "catalog",
+    "compose",
+    "consul",
+    "examples",
+    "kubernetes",
+    "logrotate",
+    "quorate.yaml",
+    "schema.json",
+    "systemd",
+)
 _SHIPPED_PATHS = ("alerts", "grafana", *(f"config/{name}" for name in _CONFIG_ENTRIES))
 _IMAGE_PATHS = ("Dockerfile", "LICENSE", "README.md", "config/container", "pyproject.toml", "requirements.lock", "setup.py")
 """What else is needed to build the container image from an installation."""

@@ -128,7 +128,7 @@ def _install_system_files(tree: Path) -> None:
     for name in ("README.md", "CHANGELOG.md"):
         _write(documents / name, (ROOT / name).read_text(encoding="utf-8"))
     _write(documents / "copyright", (ROOT / "LICENSE").read_text(encoding="utf-8"))
-    for name in ("docs", "alerts", "grafana", "config/examples", "config/catalog", "config/consul", "config/kubernetes"):
+    for name in ("docs", "alerts", "grafana", "config/ansible", "config/examples", "config/catalog", "config/consul", "config/kubernetes"):
         shutil.copytree(ROOT / name, documents / name)
 
 

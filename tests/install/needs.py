@@ -171,14 +171,22 @@ def _find_kubernetes() -> Path | None:
     return program if (bin_dir / "etcd").exists() and (bin_dir / "kube-scheduler").exists() else None
 
 
-def _find_patroni() -> Path | None:
-    program = PATRONI_VENV / "bin/patroni"
-    return program if program.exists() and program.with_name("python").exists() else None
+def _python_part(name: str, purpose: str, program: Path, *requirements: str) -> Part:
+    """Define a program from PyPI that has a virtualenv of its own, in whose `bin` it is."""
+    python = program.with_name("python")
 
+    def obtain(_: LogFunction) -> None:
+        run(sys.executable, "-m", "venv", "--clear", str(program.parents[1]), timeout_s=120)
+        run(str(python), "-m", "pip", "install", "--quiet", *requirements, error_prefix="ERROR:")
 
-def _obtain_patroni(_: LogFunction) -> None:
-    run(sys.executable, "-m", "venv", "--clear", str(PATRONI_VENV), timeout_s=120)
-    run(str(PATRONI_VENV / "bin/python"), "-m", "pip", "install", "--quiet", PATRONI, error_prefix="ERROR:")
+    return Part(
+        name=name,
+        purpose=purpose,
+        hint=f"python -m tests.install.needs {name} installs it from PyPI",
+        find=lambda: program if program.exists() and python.exists() else None,
+        obtain=obtain,
+        cost=f"pip install {' '.join(requirements)} (into its own virtualenv in the cache, about 20 s)",
+    )
 
 
 def _find_repmgr() -> Path | None:
@@ -359,13 +367,9 @@ PARTS: Mapping[str, Part] = {
             cost="pip, npm, Maven and Go (80 MB into the cache, about two minutes, once)",
         ),
         _unpacked_part("keepalived", "keep a VIP on the leader with a real keepalived", "keepalived", "usr/sbin/keepalived"),
-        Part(
-            name="Patroni",
-            purpose="compare its failovers with quorate's",
-            hint="let make bench install it from PyPI",
-            find=_find_patroni,
-            obtain=_obtain_patroni,
-            cost=f"pip install {PATRONI} (into its own virtualenv in the cache, about 20 s)",
+        _python_part("Patroni", "compare its failovers with quorate's", PATRONI_VENV / "bin/patroni", PATRONI),
+        _python_part(
+            "Ansible", "run and lint the role", cache_bin().parent / "ansible/bin/ansible-playbook", "ansible-core", "ansible-lint"
         ),
         _system_part("repmgr", "compare its failovers with quorate's", "postgresql-15 postgresql-15-repmgr", _find_repmgr),
         _system_part("Docker", "fail over and fence containers in a real Docker Engine", "docker.io", lambda: find_program("dockerd")),

@@ -29,8 +29,8 @@ def files(
 ) -> None:
     """List, print or write the files that come with quorate.
 
-    These are the systemd units, alerting rules, dashboards and example configurations, under their paths in the repository. Without --to,
-    a directory is listed and a file is printed. If an existing file differs, nothing is written and the exit code is 1.
+    These are the systemd units, alerting rules, dashboards, Ansible role and example configurations, under their paths in the repository.
+    Without --to, a directory is listed and a file is printed. If an existing file differs, nothing is written and the exit code is 1.
 
     Example: quorate files config/systemd --to /etc/systemd/system
     """

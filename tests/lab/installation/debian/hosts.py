@@ -15,11 +15,11 @@ import shutil
 import subprocess
 import tempfile
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.lab.faults import cgroups
+from tests.lab.faults import cgroups, disks
 from tests.lab.network import Host, Network
 from tests.lab.priority import high_cpu_share
 from tests.plugins.left_out import left_out, require_part
@@ -28,6 +28,8 @@ from tests.polling import eventually
 HERE = Path(__file__).parent
 DOMAIN = "example.test"
 BOOT_TIMEOUT_S = 120
+MEMORY_BYTES = 6 << 30
+"""The most that the files of in-memory hosts may take."""
 DISABLED = "redis-server redis-sentinel patroni repmgrd keepalived haproxy nginx pgbouncer"
 """Debian enables a service when it is installed. A test enables those that it needs."""
 SSH = """#!/bin/sh
@@ -93,6 +95,10 @@ class DebianHosts:
 
     def sql(self, host: str, statement: str, port: int = 5432) -> str:
         return self.run_on(host, f"runuser -u postgres -- psql -p {port} -qAtc {shlex.quote(statement)}")
+
+    def processes(self, host: str, unit: str) -> list[int]:
+        """Return the pids of a service's processes, as seen from this process."""
+        return [*map(int, (self._cgroup(host) / f"system.slice/{unit}.service/cgroup.procs").read_text(encoding="ascii").split())]
 
     def journals(self, lines: int = 25) -> str:
         command = f"journalctl -o short-precise -n {lines} -u 'quorate*'"
@@ -166,10 +172,17 @@ class DebianHosts:
 
 
 @contextmanager
-def debian_hosts(numbers: Mapping[str, int], tree: Path, full_names: Mapping[str, str] | None = None) -> Iterator[DebianHosts]:
-    """Boot hosts at 192.0.2.NUMBER. `full_names` overrides host names."""
+def debian_hosts(
+    numbers: Mapping[str, int], tree: Path, full_names: Mapping[str, str] | None = None, *, in_memory: bool = False
+) -> Iterator[DebianHosts]:
+    """Boot hosts at 192.0.2.NUMBER. `full_names` overrides host names. `in_memory` gives this thread a mount namespace of its own."""
+    if in_memory:
+        disks.unshare_mounts()
     try:
-        with high_cpu_share(), Network() as network:
+        with high_cpu_share(), Network() as network, ExitStack() as mounts:
+            if in_memory:
+                disks.mount_small(network.directory, MEMORY_BYTES, 0o755)
+                mounts.callback(disks.unmount, network.directory)
             tools_dir = network.directory / "desk"
             tools_dir.mkdir()
             for program, text in (("ssh", SSH), ("scp", SCP)):

@@ -1,0 +1,38 @@
+---
+- name: Reload {{ quorate_turn }}
+  when: inventory_hostname == quorate_turn
+  block:
+    - name: Keep the present files
+      ansible.builtin.shell: >-
+        install -d -m 700 {{ quorate_cache }}/previous && rm -rf {{ quorate_cache }}/previous/etc
+        && cp -aT /etc/quorate/. {{ quorate_cache }}/previous/etc
+      changed_when: true
+
+    - name: Apply the new files, or else put the previous ones back
+      block:
+        - name: Install the files
+          ansible.builtin.import_tasks: copy_files.yml
+
+        # Unlike systemctl, this prints why the agent refuses a file.
+        - name: Reload the agent
+          ansible.builtin.command:
+            argv: [quorate, config, reload, --node, "{{ quorate_node }}"]
+          changed_when: true
+
+        - name: Compare the groups
+          ansible.builtin.import_tasks: compare_groups.yml
+      rescue:
+        - name: Put the previous files back
+          ansible.builtin.shell: >-
+            cp -aT {{ quorate_cache }}/previous/etc /etc/quorate/. && quorate config reload --node {{ quorate_node | quote }}
+          changed_when: true
+
+        - name: Stop
+          ansible.builtin.fail:
+            msg: "{{ inventory_hostname }} has its previous files again, because of the error above. No further host was changed."
+  always:
+    - name: Remove the copy of the previous files
+      ansible.builtin.file:
+        path: "{{ quorate_cache }}/previous"
+        state: absent
+      diff: false

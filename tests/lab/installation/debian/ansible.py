@@ -1,0 +1,60 @@
+"""Runs the shipped playbook with real ansible-core against the lab's Debian hosts."""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+from dataclasses import dataclass
+from pathlib import Path
+
+from tests.lab.installation.debian.hosts import DebianHosts
+from tests.plugins.left_out import require_part
+
+SSH = """#!/bin/bash
+# Ansible passes options first, and the host and the command last.
+exec "{tools_dir}/ssh" "${{@: -2}}"
+"""
+
+
+@dataclass(frozen=True)
+class Run:
+    exit_code: int
+    output: str
+
+    @property
+    def changed_hosts(self) -> set[str]:
+        return set(re.findall(r"^(\S+) +: ok=\d+ +changed=[1-9]", self.output, re.MULTILINE))
+
+
+def environment(directory: Path) -> dict[str, str]:
+    """Return the variables with which Ansible finds its own programs, and writes only to `directory`."""
+    path = f"{require_part('Ansible').parent}{os.pathsep}{os.environ['PATH']}"
+    return os.environ | {"PATH": path, "HOME": str(directory), "LC_ALL": "C.UTF-8", "ANSIBLE_NOCOLOR": "1"}
+
+
+def connection_settings(hosts: DebianHosts) -> dict[str, str]:
+    ssh = hosts.tools_dir / "ansible-ssh"
+    ssh.write_text(SSH.format(tools_dir=hosts.tools_dir), encoding="utf-8")
+    ssh.chmod(0o755)
+    return {
+        "ANSIBLE_SSH_EXECUTABLE": str(ssh),
+        "ANSIBLE_SSH_TRANSFER_METHOD": "piped",
+        "ANSIBLE_REMOTE_USER": "root",
+        "ANSIBLE_PIPELINING": "1",
+    }
+
+
+def run_playbook(hosts: DebianHosts, directory: Path, *options: str) -> Run:
+    result = subprocess.run(
+        [require_part("Ansible"), "-i", "inventory.ini", "quorate.yml", *options],
+        check=False,
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        cwd=directory,
+        env=environment(directory) | connection_settings(hosts),
+        timeout=900,
+    )
+    return Run(result.returncode, result.stdout)

@@ -1,0 +1,166 @@
+"""Follows docs/ansible.md on three Debian hosts under a write load: from release 0.4.0 to this checkout, without a failover."""
+
+from __future__ import annotations
+
+import hashlib
+import shutil
+import subprocess
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from tests.install.needs import DEBIAN_PYTHONS
+from tests.lab.installation.debian.ansible import Run, environment, run_playbook
+from tests.lab.installation.debian.group import POSTMASTER, THREE_HOSTS, history, status
+from tests.lab.installation.debian.hosts import DebianHosts, debian_hosts
+from tests.lab.installation.debian.load import write_load
+from tests.lab.installation.debian.manual import manual_script
+from tests.lab.installation.debian.package import build_package
+from tests.lab.network import ROOT
+from tests.plugins.left_out import left_out, require_part
+
+pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(1800)]
+
+RELEASE = "526c6d39"
+ALL = set(THREE_HOSTS)
+QUICKLY = ("-e", "quorate_settle_s=5")
+SECRETS = ("peer.key", "monitor.password", "replication.password", "operator.token")
+
+
+def test_the_role_passes_ansible_lint(tmp_path: Path) -> None:
+    directory = shutil.copytree(ROOT / "config/ansible", tmp_path / "ansible")
+    command = [require_part("Ansible").with_name("ansible-lint"), "--offline", "--strict", "--profile", "production"]
+    result = subprocess.run(command, check=False, capture_output=True, text=True, cwd=directory, env=environment(tmp_path), timeout=600)
+    assert result.returncode == 0, result.stdout + result.stderr
+
+
+@pytest.fixture
+def released_package(tmp_path: Path) -> Path:
+    archive = subprocess.run(["/usr/bin/env", "git", "archive", RELEASE], check=False, capture_output=True, cwd=ROOT, timeout=120)
+    if archive.returncode:
+        left_out("an earlier release, needed to test an upgrade", "use a clone with the full history: git fetch --unshallow")
+    checkout = tmp_path / "released"
+    checkout.mkdir()
+    subprocess.run(["/usr/bin/env", "tar", "-x"], input=archive.stdout, check=True, cwd=checkout, timeout=120)
+    return build_package(checkout / "build", DEBIAN_PYTHONS[:1], checkout)
+
+
+@dataclass(frozen=True)
+class Workstation:
+    hosts: DebianHosts
+    directory: Path
+    secrets: list[str]
+
+    def play(self, *options: str, succeeds: bool = True) -> Run:
+        """Run the playbook as verbosely as a user might, and assert that it shows no secret."""
+        run = run_playbook(self.hosts, self.directory, "--diff", "-vvv", "--vault-password-file", "vault", *options)
+        (self.directory / "last.log").write_text(run.output, encoding="utf-8")
+        assert (run.exit_code == 0) is succeeds, f"see {self.directory / 'last.log'}"
+        assert not [secret for secret in self.secrets if secret in run.output]
+        return run
+
+    def edit(self, old: str, new: str) -> None:
+        file = self.directory / "etc/quorate.yaml"
+        text = file.read_text(encoding="utf-8")
+        assert old in text
+        file.write_text(text.replace(old, new), encoding="utf-8")
+
+    def on_each(self, command: str) -> dict[str, str]:
+        return {name: self.hosts.run_on(name, command) for name in THREE_HOSTS}
+
+    def order_of(self, file: str) -> list[str]:
+        """Return the hosts in the order in which they got this file."""
+        times = self.on_each(f"stat -c %Z {file}")
+        return sorted(times, key=lambda name: int(times[name]))
+
+
+def prepare(hosts: DebianHosts, directory: Path, package: Path) -> Workstation:
+    """Do steps 1 to 3 of the manual. The primary has this checkout's package, because 0.4.0 has no role to supply."""
+    hosts.run_on("edge1", "apt-get -y -q purge 'postgresql*' && userdel postgres")
+    for name in ("pg1", "pg2"):
+        hosts.run_on(name, "cd /etc/postgresql/15/main; echo manual > start.conf; echo \"listen_addresses = '*'\" > conf.d/quorate.conf")
+    hosts.run_on("pg2", "pg_ctlcluster 15 main stop; rm -r /var/lib/postgresql/15/main")
+    hosts.shell(f"scp {package} pg1:/tmp/quorate.deb")
+    hosts.run_on("pg1", "pg_ctlcluster 15 main restart && dpkg -i /tmp/quorate.deb")
+    nodes = "--member pg2=192.0.2.12 --witness edge1=192.0.2.13"
+    hosts.run_on("pg1", f"quorate init --yes --apply {nodes} --vip 192.0.2.100/24 --consul-config /etc/quorate/consul.hcl")
+    hosts.shell("ssh pg1 tar -C /etc -c postgresql/15/main/pg_hba.conf | ssh pg2 tar -C /etc -x")
+    for name in THREE_HOSTS:
+        hosts.shell(
+            f"ssh pg1 cat /etc/quorate/consul.hcl | ssh {name} 'cat > /etc/consul.d/consul.hcl; systemctl enable --now --no-block consul'"
+        )
+    directory.mkdir()
+    (directory / package.name).symlink_to(package)
+    hosts.shell(f"set -eu\n{manual_script('Set it up', 'ansible.md')}", directory)
+    contents = [(directory / "etc" / name).read_bytes() for name in SECRETS]
+    checksums = [hashlib.sha1(content, usedforsecurity=False).hexdigest() for content in contents]
+    (directory / "vault").write_text("a test", encoding="ascii")
+    encrypt = [require_part("Ansible").with_name("ansible-vault"), "encrypt", "--vault-password-file", "vault", "etc/peer.key"]
+    subprocess.run(
+        encrypt, check=True, stdin=subprocess.DEVNULL, capture_output=True, cwd=directory, env=environment(directory), timeout=120
+    )
+    return Workstation(hosts, directory, [*(content.decode().strip() for content in contents), *checksums])
+
+
+@pytest.mark.usefixtures("namespaces")
+def test_the_role_installs_upgrades_and_reconfigures_without_a_failover(package: Path, released_package: Path, tmp_path: Path) -> None:
+    with debian_hosts(THREE_HOSTS, require_part("Debian 12"), in_memory=True) as hosts:
+        workstation = prepare(hosts, tmp_path / "workstation", package)
+        postmaster = hosts.run_on("pg1", POSTMASTER)
+        released = ("-e", f"quorate_package={released_package}")
+        assert workstation.play(*released, "--check").changed_hosts == ALL
+        assert hosts.run_on("edge1", "ls -d /etc/quorate /opt/quorate /var/*/quorate* 2> /dev/null || true") == ""
+        assert workstation.play(*released).changed_hosts == ALL
+        with write_load(hosts, tmp_path) as load:
+            before = history(hosts, "pg1")
+            with load.procedure("the role's runs"):
+                assert_upgrade_takes_the_leader_last(workstation)
+                assert_broken_file_changes_no_host(workstation)
+                assert_setting_reaches_every_host(workstation)
+                assert_harmful_change_stops_at_the_first_host(workstation)
+                assert workstation.play().changed_hosts == set()
+            assert (history(hosts, "pg1"), hosts.run_on("pg1", POSTMASTER)) == (before, postmaster)
+
+
+def assert_upgrade_takes_the_leader_last(workstation: Workstation) -> None:
+    hosts = workstation.hosts
+    assert [status(hosts, name).groups[0].readiness for name in THREE_HOSTS] == [None] * 3  # 0.4.0 lacks this field
+    workstation.play(*QUICKLY)
+    assert all(status(hosts, name).groups[0].readiness is not None for name in THREE_HOSTS)
+    assert workstation.order_of("/var/cache/quorate/quorate.deb") == ["pg2", "edge1", "pg1"]
+
+
+def assert_broken_file_changes_no_host(workstation: Workstation) -> None:
+    """The second mistake shows only on the leader, which would be the last to get the file."""
+    before = workstation.on_each("stat -c %Z /etc/quorate/quorate.yaml")
+    workstation.edit("durability: sync", "durability: synk")
+    assert "groups.pg-main.durability" in workstation.play(succeeds=False).output
+    workstation.edit("durability: synk", "durability: sync")
+    check = "\nchecks:\n  cache: {type: redis, host: 127.0.0.1, password_file: /etc/quorate/forgotten, on: [pg1]}"
+    workstation.edit("\nchecks:", check)
+    assert "/etc/quorate/forgotten" in workstation.play(succeeds=False).output
+    workstation.edit(check, "\nchecks:")
+    assert workstation.on_each("stat -c %Z /etc/quorate/quorate.yaml") == before
+
+
+def assert_setting_reaches_every_host(workstation: Workstation) -> None:
+    workstation.edit("    durability: sync", "    max_lag: 2MiB\n    durability: sync")
+    assert workstation.play("--check").changed_hosts == ALL
+    assert {status(workstation.hosts, name).groups[0].max_lag_bytes for name in THREE_HOSTS} == {1 << 20}
+    workstation.play(*QUICKLY)
+    assert {status(workstation.hosts, name).groups[0].max_lag_bytes for name in THREE_HOSTS} == {2 << 20}
+    assert workstation.order_of("/etc/quorate/quorate.yaml") == ["pg2", "edge1", "pg1"]
+
+
+def assert_harmful_change_stops_at_the_first_host(workstation: Workstation) -> None:
+    """The file is valid, but no host has that interface."""
+    before = workstation.on_each("cat /etc/quorate/quorate.yaml")
+    untouched = workstation.on_each("stat -c %Z /etc/quorate/quorate.yaml")
+    harmful = "address: 192.0.2.100/24, interface: eth9"
+    workstation.edit("address: 192.0.2.100/24", harmful)
+    assert "vip_link" in workstation.play("-e", "quorate_timeout_s=6", succeeds=False).output
+    assert workstation.on_each("cat /etc/quorate/quorate.yaml") == before
+    times = workstation.on_each("stat -c %Z /etc/quorate/quorate.yaml")
+    assert [name for name in THREE_HOSTS if times[name] != untouched[name]] == ["pg2"]
+    workstation.edit(harmful, "address: 192.0.2.100/24")

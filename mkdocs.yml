@@ -22,6 +22,7 @@ nav:
   - Contents: docs/README.md
   - Introduction:
       - docs/tutorial.md
+      - docs/full-stack.md
       - docs/concepts.md
       - docs/failover.md
       - docs/comparison.md
@@ -33,6 +34,7 @@ nav:
       - docs/status.md
   - Installation:
       - docs/install.md
+      - docs/ansible.md
       - docs/etcd.md
       - docs/compose.md
       - docs/kubernetes.md

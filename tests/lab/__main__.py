@@ -81,8 +81,7 @@ def main() -> int:
     if arguments.command == "soak" and arguments.harmless and (arguments.untimed or arguments.mode is not soak.Mode.SYNC):
         parser.error("--harmless cannot be combined with --untimed or another --mode")
     needs.use_cache()
-    for signal_number in (signal.SIGTERM, signal.SIGINT):  # a shell starts background jobs with SIGINT ignored
-        signal.signal(signal_number, _interrupt)
+    interrupt_on_signals()
     try:
         with high_cpu_share():
             return {"run": run_once, "repeat": repeat, "soak": run_soak, "fences": run_fences}[arguments.command](arguments)
@@ -97,6 +96,11 @@ def main() -> int:
         return EX_LAB
     except KeyboardInterrupt:
         return EX_INTERRUPTED
+
+
+def interrupt_on_signals() -> None:
+    for signal_number in (signal.SIGTERM, signal.SIGINT):  # a shell starts background jobs with SIGINT ignored
+        signal.signal(signal_number, _interrupt)
 
 
 def _interrupt(*_: object) -> NoReturn:

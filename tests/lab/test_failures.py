@@ -28,8 +28,7 @@ ROOT = Path(__file__).resolve().parents[2]
 SCENARIOS = Path(__file__).parent / "scenarios"
 NAMES = sorted(str(file.relative_to(SCENARIOS).with_suffix("")) for file in SCENARIOS.rglob("*.yaml"))
 SMOKE = (
-    *((name, "consul") for name in ("dns_follows_bind", "redis_killed_wait", "cut_off", "switchover", "traefik_killed")),
-    ("upgrade_from_the_last_release", "consul"),
+    *((name, "consul") for name in ("switchover", "upgrade_from_the_last_release")),
     ("agent_and_watchdog_frozen", "etcd"),
     ("redis_host_dead", "etcd"),
 )

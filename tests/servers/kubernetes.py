@@ -140,9 +140,9 @@ class KubernetesServer:
                 reader = {"apiGroup": "rbac.authorization.k8s.io", "kind": "User", "name": "reader"}
                 self.ask("POST", API_PATHS[manifest["kind"]], {**manifest, "metadata": {"name": "reader"}, "subjects": [reader]})
 
-    def account_token(self) -> str:
+    def account_token(self, lifetime_s: int = 3600) -> str:
         """Request a token for quorate's service account and return it. This cluster has no controller that would create one."""
-        response = self.ask("POST", f"{API_PATHS['ServiceAccount']}/quorate/token", {"spec": {"expirationSeconds": 3600}})
+        response = self.ask("POST", f"{API_PATHS['ServiceAccount']}/quorate/token", {"spec": {"expirationSeconds": lifetime_s}})
         return str(response["status"]["token"])
 
     # ------------------------------------------------------------ objects

@@ -11,10 +11,12 @@ import shutil
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 
 from tests.plugins.left_out import left_out, require_part
 
 CLONE_NEWNET = 0x40000000
+OWN_NAMESPACE = "/proc/thread-self/ns/net"
 
 
 def ruleset() -> str:
@@ -37,12 +39,27 @@ def own_loopback(*addresses: str) -> Iterator[None]:
 
 
 @contextmanager
+def network_of(namespace: str) -> Iterator[None]:
+    """Enter the existing network namespace at this path."""
+    with Path(OWN_NAMESPACE).open("rb") as original, Path(namespace).open("rb") as other:
+        _enter(other.fileno())
+        try:
+            yield
+        finally:
+            _enter(original.fileno())
+
+
+def _enter(descriptor: int) -> None:
+    assert ctypes.CDLL(None, use_errno=True).setns(descriptor, CLONE_NEWNET) == 0, os.strerror(ctypes.get_errno())
+
+
+@contextmanager
 def own_network() -> Iterator[None]:
     """Enter an empty network namespace, whose only interface is a loopback that is down."""
     if os.geteuid() != 0:
         left_out("no root: tests in a private network namespace", "run the tests as root")
     libc = ctypes.CDLL(None, use_errno=True)
-    original_namespace = os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
+    original_namespace = os.open(OWN_NAMESPACE, os.O_RDONLY | os.O_CLOEXEC)
     try:
         if libc.unshare(CLONE_NEWNET) != 0:
             left_out(
@@ -52,6 +69,6 @@ def own_network() -> Iterator[None]:
         try:
             yield
         finally:
-            assert libc.setns(original_namespace, CLONE_NEWNET) == 0, os.strerror(ctypes.get_errno())
+            _enter(original_namespace)
     finally:
         os.close(original_namespace)

@@ -123,7 +123,6 @@ async def test_traefik_with_all_servers_up_is_healthy_at_every_level(traefik: Tr
     assert deep.facts.overview.http.routers.errors == 0
 
 
-@pytest.mark.smoke
 async def test_some_servers_down_is_degraded_and_all_is_unhealthy(traefik: TraefikServer) -> None:
     with backend() as first:
         traefik.change(dynamic_config(first, DEAD_BACKEND))

@@ -229,7 +229,6 @@ async def running_deployment(directory: Path, *, fires: bool = True, **remediati
             await deployment.store.close()
 
 
-@pytest.mark.smoke
 async def test_alert_sent_by_two_alertmanagers_is_remediated_once(tmp_path: Path) -> None:
     """The Alertmanagers are not clustered, and each notifies a different agent."""
     async with running_deployment(tmp_path, fires=False) as deployment:

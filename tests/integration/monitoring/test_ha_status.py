@@ -82,7 +82,6 @@ async def deployment(kubernetes: KubernetesServer, tmp_path: Path) -> AsyncItera
             await started.supervisor.close()
 
 
-@pytest.mark.smoke
 async def test_example_reports_both_cloudspaces_and_opens_its_gate(deployment: Deployment) -> None:
     await eventually_async(lambda: deployment.gate_exits_with(0), 60, "the gate opens")
     code, output = await deployment.run_cli("ha-status")

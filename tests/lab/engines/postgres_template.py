@@ -27,6 +27,8 @@ BEGIN
   UPDATE lab_taken SET n = n + 1;
   RETURN true;
 END $$"""
+PROBE_SQL = ("CREATE TABLE lab_taken (n bigint NOT NULL)", "INSERT INTO lab_taken VALUES (0)", PROBE_FUNCTION)
+"""What the sampler of postgres_client.py needs."""
 APPEND_FUNCTION = """
 CREATE FUNCTION lab_append(list bigint, item bigint) RETURNS boolean LANGUAGE plpgsql SET lock_timeout = '1s' AS $$
 BEGIN
@@ -47,10 +49,8 @@ END $$"""
 """The snapshot is taken after the role is known, so that a read during a promotion is not mistaken for a read on a primary."""
 SQL = (
     "CREATE TABLE lab_ledger (id bigint PRIMARY KEY, at timestamptz NOT NULL DEFAULT clock_timestamp())",
-    "CREATE TABLE lab_taken (n bigint NOT NULL)",
-    "INSERT INTO lab_taken VALUES (0)",
+    *PROBE_SQL,
     "CREATE TABLE lab_lists (key bigint PRIMARY KEY, items bigint[] NOT NULL)",
-    PROBE_FUNCTION,
     APPEND_FUNCTION,
     READ_FUNCTION,
     "GRANT SELECT, INSERT, UPDATE ON lab_lists TO plain",

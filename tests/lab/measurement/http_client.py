@@ -2,7 +2,8 @@
 
     python -m tests.lab.measurement.http_client PLAN.json        # runs until its standard input is closed
 
-It allows 200 ms to connect and 200 ms for the response. Status 200 counts as acknowledged. It writes the same files as client.py.
+It allows `timeout_s` to connect and as long for the response. Status 200 counts as acknowledged. It writes the same files as
+postgres_client.py.
 """
 
 from __future__ import annotations
@@ -19,15 +20,13 @@ from tests.lab.measurement.polling_connection import now_ns
 from tests.lab.measurement.postgres_client import ACKNOWLEDGED, LATE_NS, NICE, Plan
 from tests.lab.priority import use_realtime_priority
 
-TIMEOUT_S = 0.2
 
-
-def send_request(target: str) -> str:
+def send_request(target: str, request: str, timeout_s: float) -> str:
     """Send one request. Return an empty string for status 200, and otherwise a description of the failure."""
     host, _, port = target.rpartition(":")
     try:
-        with socket.create_connection((host, int(port)), TIMEOUT_S) as connection:
-            connection.sendall(f"GET / HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n".encode())
+        with socket.create_connection((host, int(port)), timeout_s) as connection:
+            connection.sendall(f"{request} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n".encode())
             status_fields = connection.recv(4096).split(b" ", 2)
     except OSError as error:
         return error.strerror or "no answer in time"
@@ -53,7 +52,8 @@ class HttpClient:
             if (late_ns := sent_ns - next_ns) > LATE_NS:
                 self._write("samples", f"late {late_ns} {sent_ns}")
             number += 1
-            outcome = send_request(self._plan.targets[self._target_index]) or ACKNOWLEDGED
+            request = self._plan.request.format(id=number)
+            outcome = send_request(self._plan.targets[self._target_index], request, self._plan.timeout_s) or ACKNOWLEDGED
             if outcome == ACKNOWLEDGED:
                 self._write("ledger", f"{number} {sent_ns} {now_ns()}")
             else:

@@ -1,4 +1,4 @@
-"""A webhook receiver on the client's host, which records when each of the agents' notifications arrives.
+"""A webhook receiver, which records when each notification of the agents or of Alertmanager arrives.
 
 python -m tests.lab.measurement.pager ADDRESS FILE        # a unit; runs until it is killed
 """
@@ -11,10 +11,12 @@ from dataclasses import asdict, dataclass
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from typing import Any
 
 from tests.lab.measurement.polling_connection import now_ns
 
 PORT = 9099
+ALERTMANAGER = "Alertmanager"
 OUTAGE_EVENTS = ("group.no_writes", "group.site_lost")
 
 
@@ -27,6 +29,7 @@ class Notification:
     """Whether it reports the beginning of a write outage, or the loss of the active site, as critical."""
     notices: list[str]
     """The event and the stage of each notice."""
+    subjects: list[str]
 
 
 def read_notifications(file: Path) -> list[Notification]:
@@ -34,14 +37,23 @@ def read_notifications(file: Path) -> list[Notification]:
     return [Notification(**json.loads(line)) for line in text[: text.rfind("\n") + 1].splitlines()]
 
 
+def from_agent(body: dict[str, Any]) -> Notification:
+    is_outage = any(
+        notice["event"] in OUTAGE_EVENTS and (notice["stage"], notice["level"]) == ("began", "bad") for notice in body["notices"]
+    )
+    notices = [f"{notice['event']} {notice['stage']}" for notice in body["notices"]]
+    return Notification(now_ns(), body["node"], body["text"], is_outage, notices, [notice["subject"] for notice in body["notices"]])
+
+
+def from_alertmanager(body: dict[str, Any]) -> Notification:
+    alerts = [f"{alert['labels']['alertname']} {alert['status']}" for alert in body["alerts"]]
+    return Notification(now_ns(), ALERTMANAGER, ", ".join(alerts), is_outage=False, notices=alerts, subjects=[])
+
+
 class Receiver(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        is_outage = any(
-            notice["event"] in OUTAGE_EVENTS and (notice["stage"], notice["level"]) == ("began", "bad") for notice in body["notices"]
-        )
-        notices = [f"{notice['event']} {notice['stage']}" for notice in body["notices"]]
-        notification = Notification(now_ns(), body["node"], body["text"], is_outage, notices)
+        notification = from_alertmanager(body) if "alerts" in body else from_agent(body)
         with Path(sys.argv[2]).open("a", encoding="utf-8") as file:
             file.write(json.dumps(asdict(notification)) + "\n")
         self.send_response(HTTPStatus.NO_CONTENT)

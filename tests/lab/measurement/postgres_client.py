@@ -61,6 +61,8 @@ class Plan:
     """For Redis, the default user's password. It is read for each connection."""
     tls_directory: str = ""
     """For Redis, the directory of ca.pem, cert.pem and key.pem."""
+    request: str = "GET /"
+    """For HTTP, the method and the path, in which {id} stands for the number of the request."""
 
 
 def _caching_resolver(plan: Plan) -> Callable[[], str | None]:

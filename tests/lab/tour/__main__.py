@@ -13,10 +13,9 @@ import subprocess
 import sys
 import time
 
-import pytest
-
 from tests.install import needs, system
 from tests.lab.__main__ import EX_FAILED, EX_INTERRUPTED, EX_LAB, EX_OK, interrupt_on_signals
+from tests.lab.faults import cgroups
 from tests.lab.measurement.polling_connection import now_ns
 from tests.lab.network import LabFailed, unsupported_reason
 from tests.lab.tour import outside
@@ -41,6 +40,9 @@ def obtain_servers() -> None:
     """List what is missing, and then fetch it."""
     if os.geteuid() != 0:
         raise LabFailed("it needs root. Run sudo make tour, or make demo, which needs none")
+    if cgroups.for_systemd("trial") is None:
+        raise LabFailed("its hosts need a writable control group of version 2. Run it outside a container")
+    cgroups.remove(os.getpid())
     missing = [part for part in map(needs.PARTS.__getitem__, PARTS) if part.find() is None]
     say(f"First it fetches these, for {needs.cache_bin().parent}:" if missing else "All its servers are here, so it fetches nothing.")
     for part in missing:
@@ -129,7 +131,7 @@ def main() -> int:
     except AssertionError as error:
         print("\n".join((f"FAILED: {error}", *getattr(error, "__notes__", ()))), file=sys.stderr)
         return EX_FAILED
-    except (LabFailed, system.NotConfirmed, pytest.skip.Exception, OSError, subprocess.SubprocessError) as error:
+    except (LabFailed, system.NotConfirmed, OSError, subprocess.SubprocessError) as error:
         print(f"The tour cannot run: {error}", file=sys.stderr)
         return EX_LAB
     except KeyboardInterrupt:

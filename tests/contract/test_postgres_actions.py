@@ -14,8 +14,11 @@ from pathlib import Path
 import pytest
 
 from actions import postgres
+from actions.postgres import handover
 from actions.postgres.action import PostgresAction
 from actions.postgres.clone import Clone
+from actions.postgres.handover import FetchWal, StopForHandover
+from actions.postgres.instance import parse_lsn
 from actions.postgres.isolated_start import StartIsolated
 from actions.postgres.lifecycle import Fence, Seal, Start, Stop, Unseal
 from actions.postgres.pgbackrest import Stanza
@@ -26,6 +29,7 @@ from actions.postgres.restart_in_place import StartInSameRole
 from actions.postgres.sync_names import SetSyncNames
 from tests.contract.action_discovery import actions_in
 from tests.guards import GUARD
+from tests.polling import WAIT_LIMIT_S
 from tests.servers.postgres import all_bin_dirs
 from tests.servers.postgres_member import Crash, Member, crash_at, member, new_server, standby_of
 
@@ -65,6 +69,19 @@ async def stop_primary(servers: Servers) -> None:
     servers.primary.server.stop()
 
 
+async def seal_primary(servers: Servers) -> None:
+    await servers.primary.do(Seal(servers.primary.instance, servers.primary.session))
+
+
+async def fall_behind(servers: Servers) -> None:
+    await stop_receiving(servers)
+    servers.primary.server.psql("CREATE TABLE missed AS SELECT 1")
+
+
+def end_of_wal(servers: Servers) -> int:
+    return parse_lsn(servers.primary.server.psql("SELECT pg_current_wal_flush_lsn()"))
+
+
 async def diverge(servers: Servers) -> None:
     """Promote the standby, write rows on both servers, and kill the former primary."""
     await stop_receiving(servers)
@@ -99,6 +116,8 @@ SCENARIOS: Mapping[type[PostgresAction[object]], Scenario] = {
     StartIsolated: Scenario("standby", action_factory(StartIsolated, "standby"), None, ("stop", "start")),
     StartInSameRole: Scenario("primary", action_factory(StartInSameRole, "primary"), stop_primary, ("start",)),
     Stop: Scenario("primary", action_factory(Stop, "primary"), None, ("stop",)),
+    StopForHandover: Scenario("primary", action_factory(StopForHandover, "primary"), seal_primary, ("stop",)),
+    FetchWal: Scenario("standby", action_factory(FetchWal, "standby", upstream_of("primary"), end_of_wal), fall_behind, ("fetch",)),
     Fence: Scenario("primary", action_factory(Fence, "primary", 0.5)),
     Seal: Scenario("primary", action_factory(Seal, "primary"), None, ("seal",)),
     StopReceiving: Scenario("standby", action_factory(StopReceiving, "standby"), None, ("stop_receiving",)),
@@ -119,8 +138,9 @@ ACTION_TYPES = [pytest.param(kind, id=kind.__name__) for kind in SCENARIOS]
 
 
 @pytest.fixture
-async def servers(postgres_bin: object) -> AsyncIterator[Servers]:
+async def servers(postgres_bin: object, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Servers]:
     del postgres_bin
+    monkeypatch.setattr(handover, "FETCH_TIMEOUT_S", WAIT_LIMIT_S)  # the machine may be busy
     async with AsyncExitStack() as stack:
         server = stack.enter_context(new_server(VERSION))
         server.start()

@@ -5,6 +5,7 @@ Every action needs an entry in SCENARIOS, or the suite fails.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from pathlib import Path
@@ -15,9 +16,12 @@ import pytest
 from actions import redis
 from actions.base import Guard
 from actions.redis.action import RedisAction
+from actions.redis.demotion import Demote, Successor
+from actions.redis.instance import LOOPBACK, Address
 from actions.redis.lifecycle import Fence, Seal, Start, StartAnew, Stop
 from actions.redis.process import processes_of
 from actions.redis.replication import Copy, Follow, Promote, StopReceiving
+from actions.redis.session import SpareSession
 from tests.contract.action_discovery import actions_in
 from tests.plugins.left_out import require_part
 from tests.servers.redis_member import RedisMember
@@ -31,6 +35,8 @@ class Servers:
 
     leader: RedisMember
     standby: RedisMember
+    spare: SpareSession
+    """The leader's connection for a demotion."""
 
 
 async def stop_standby(servers: Servers) -> None:
@@ -39,6 +45,11 @@ async def stop_standby(servers: Servers) -> None:
 
 async def stop_receiving(servers: Servers) -> None:
     await servers.standby.do(StopReceiving(servers.standby.instance))
+
+
+def demotion(servers: Servers) -> Demote:
+    successor = Successor("standby", Address(LOOPBACK, servers.standby.port))
+    return Demote(servers.leader.instance, servers.spare, successor, lambda: asyncio.sleep(0))
 
 
 @dataclass(frozen=True)
@@ -55,6 +66,7 @@ SCENARIOS: dict[type[RedisAction[Any]], Scenario] = {
     Start: Scenario("standby", lambda servers: Start(servers.standby.instance), ("start",), stop_standby),
     StartAnew: Scenario("standby", lambda servers: StartAnew(servers.standby.instance), ("start",), stop_standby),
     Stop: Scenario("leader", lambda servers: Stop(servers.leader.instance, (servers.standby.instance.local,)), ("stop",)),
+    Demote: Scenario("leader", demotion, ("stop", "demote", "unpause")),
     Fence: Scenario("leader", lambda servers: Fence(servers.leader.instance, 0.5)),
     Seal: Scenario("leader", lambda servers: Seal(servers.leader.instance), ("seal",)),
     StopReceiving: Scenario("standby", lambda servers: StopReceiving(servers.standby.instance), ("stop_receiving",)),
@@ -77,7 +89,9 @@ async def servers() -> Any:
             await member.do(Start(member.instance))
         await leader.do(Promote(leader.instance, 1))
         await standby.do(Copy(standby.instance, leader.upstream))
-        yield Servers(leader, standby)
+        spare = SpareSession(leader.instance.local)
+        yield Servers(leader, standby, spare)
+        await spare.close()
 
 
 def test_every_action_is_in_this_suite() -> None:

@@ -15,6 +15,7 @@ from typing import Any, TypeVar
 from actions.base import Guard
 from actions.instance import Login
 from actions.postgres.action import PostgresAction
+from actions.postgres.handover import FetchWal, StopForHandover
 from actions.postgres.instance import PostgresInstance, Upstream, sync_setting
 from actions.postgres.isolated_start import StartIsolated
 from actions.postgres.lifecycle import Fence, Seal, Stop, Unseal
@@ -23,6 +24,7 @@ from actions.postgres.rejoin import Copy, Rewind
 from actions.postgres.replication import Follow, StopReceiving
 from actions.postgres.restart_in_place import StartInSameRole
 from actions.postgres.session import PostgresSession
+from actions.postgres.settings import read_recovery_status
 from actions.postgres.sync_names import SetSyncNames
 from tests.servers.postgres import PASSWORDS, PostgresServer, all_bin_dirs, copy_new_cluster
 
@@ -82,18 +84,23 @@ class Member:
         """Return whether the action's target state is reached, judged by queries, processes and files."""
         is_sealed = (self.server.data_dir / "standby.signal").is_file()
         match action:
+            case StopForHandover():
+                return set(self.server.processes()) <= {process.pid for process in action.exiting}
             case Stop() | Fence():
                 return self.server.processes() == ()
             case Seal() | Unseal():
                 return is_sealed is isinstance(action, Seal)
-        if self.server.pid() is None:
-            return False
+        return self.server.pid() is not None and await self._is_done_on_running_server(action, is_sealed=is_sealed)
+
+    async def _is_done_on_running_server(self, action: PostgresAction[ResultT], *, is_sealed: bool) -> bool:
         query = "SELECT pg_is_in_recovery(), current_setting('synchronous_standby_names'), current_setting('primary_conninfo')"
         in_recovery, sync_names, upstream = (await self.session.rows(query))[0]
         match action:
             case Follow() | Rewind() | Copy():
                 streaming_query = "SELECT 1 FROM pg_stat_wal_receiver WHERE status = 'streaming' AND sender_port = %s"
                 return bool(in_recovery and await self.session.rows(streaming_query, (action.upstream.port,)))
+            case FetchWal():
+                return (await read_recovery_status(self.session)).position_lsn >= action._lsn
             case StartInSameRole():
                 return not in_recovery
             case StartIsolated():

@@ -21,6 +21,7 @@ import pytest
 from actions.base import ActionError, Guard
 from actions.redis import files
 from actions.redis.action import RedisAction
+from actions.redis.demotion import Demote
 from actions.redis.instance import LOOPBACK, NO_UPSTREAM, Address, RedisInstance, Upstream
 from actions.redis.lifecycle import Fence, Seal, Stop
 from actions.redis.process import processes_of, recorded_process
@@ -100,7 +101,7 @@ class RedisMember:
                 is_copying = info.get("master_sync_read_bytes", "0") != "0" or info["loading"] != "0"
                 is_replicating = info["master_link_status"] == "up" or (is_copying and not isinstance(action, Copy))
                 return upstream == action.upstream[1:] and is_replicating
-            case StopReceiving():
+            case StopReceiving() | Demote():
                 return upstream == NO_UPSTREAM
             case Promote():
                 return info["role"] == "master" and is_sealed

@@ -18,8 +18,8 @@ servers() {
     echo manual > $settings/start.conf
     echo "listen_addresses = '*'" > $settings/conf.d/quorate.conf
     echo 'host shop shop 192.0.2.0/24 scram-sha-256' >> $settings/pg_hba.conf
-    printf 'quorate root postgres\nquorate postgres postgres\n' >> $settings/pg_ident.conf
-    sed -i -E 's/^local +all +postgres +peer/& map=quorate/' $settings/pg_hba.conf
+    printf 'admins root postgres\nadmins postgres postgres\n' >> $settings/pg_ident.conf
+    sed -i -E 's/^local +all +postgres +peer/& map=admins/' $settings/pg_hba.conf
     if [ "$name" = node1 ]; then
         pg_ctlcluster 15 main restart
     else

@@ -5,7 +5,7 @@ quorate_instance: "{{ '' if quorate_node | lower in quorate_host_names else '@' 
 quorate_agent: "quorate-agent{{ quorate_instance }}"
 quorate_watchdog: "quorate-watchdog{{ quorate_instance }}"
 quorate_status_command: [quorate, status, --node, "{{ quorate_node }}", --output, json]
-# These three are evaluated anew for each attempt of a task that registers quorate_status.
+# These three are evaluated again for each attempt of a task that registers quorate_status.
 quorate_groups: "{{ (quorate_status.stdout | from_json).groups if quorate_status.rc == 0 else [] }}"
 quorate_led_groups: "{{ quorate_groups | selectattr('leader', 'eq', quorate_node) | list }}"
 quorate_new_problems: "{{ lookup('ansible.builtin.template', 'new_problems.j2') | default('', true) | trim }}"

@@ -19,8 +19,9 @@ INTERVAL_S = 0.01
 
 def main() -> int:
     _, name, address, file = sys.argv
-    had_vip = True  # the host may have had the VIP when it lost power
+    had_vip = False
     with Path(file).open("a", encoding="utf-8", buffering=1) as samples:
+        samples.write(f"ended {name} {now_ns()}\n")  # the host may have had the VIP when it lost power
         while True:
             sampled_ns = now_ns()
             has_vip = is_assigned(address)

@@ -9,6 +9,7 @@ group's timelines. Every write renames a new file over the old one where that is
 from __future__ import annotations
 
 import contextlib
+import functools
 import json
 import os
 import re
@@ -37,6 +38,7 @@ LEADER = "leader"
 STANDBY = "standby"
 REPLICAOF = frozenset({"replicaof", "slaveof"})
 MAX_FILE_BYTES = 1 << 22
+MAX_CACHED_FILES = 8
 
 
 class HistoryEntry(NamedTuple):
@@ -53,7 +55,8 @@ class HistoryEntry(NamedTuple):
 
 def is_sealed(config_file: Path) -> bool:
     """Return whether the server will start as a replica, whatever starts it. The last `replicaof` directive counts."""
-    directives = [args for args in map(_split_directive, read(config_file).splitlines()) if args and args[0] in REPLICAOF]
+    lines = _directive_lines(read(config_file))
+    directives = [args for args in map(_split_directive, lines) if args and args[0] in REPLICAOF]
     return bool(directives) and directives[-1][1:] != ["no", "one"]
 
 
@@ -65,6 +68,12 @@ def seal(config_file: Path) -> None:
         text = "\n".join([*other_lines, f"replicaof {NO_UPSTREAM[0]} {NO_UPSTREAM[1]}", ""])
         if text != previous:
             replace(config_file.resolve(), text, durable=True)
+
+
+@functools.lru_cache(maxsize=MAX_CACHED_FILES)
+def _directive_lines(text: str) -> tuple[str, ...]:
+    """Leave out comments and empty lines. The stock redis.conf has over 2,000 of them, and each poll reads it."""
+    return tuple(line for line in map(str.strip, text.splitlines()) if line and not line.startswith("#"))
 
 
 def _split_directive(line: str) -> list[str]:
@@ -123,7 +132,8 @@ def remove_temporary_files(data_dir: Path) -> None:
 
 def setting(config_file: Path, name: str) -> str:
     """Return the value of a single-valued setting in the file, or an empty string if it is not set."""
-    values = {args[0].lower(): args[1].strip("\"'") for args in map(str.split, read(config_file).splitlines()) if len(args) == 2}
+    lines = _directive_lines(read(config_file))
+    values = {args[0].lower(): args[1].strip("\"'") for args in map(str.split, lines) if len(args) == 2}
     return values.get(name, "")
 
 

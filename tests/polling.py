@@ -23,7 +23,7 @@ def limit_s(target_s: float) -> float:
     return target_s if os.environ.get("QUORATE_TIMED") else WAIT_LIMIT_S
 
 
-def eventually(condition: Callable[[], T], within_s: float = WAIT_LIMIT_S, what: str = "") -> T:
+def eventually(condition: Callable[[], T], within_s: float = WAIT_LIMIT_S, what: str = "", *, min_pause_s: float = POLL_S) -> T:
     """Poll `condition` and return its first true result. Exceptions from `condition` propagate.
 
     Raise AssertionError with `what` and the last result after `within_s`, which is raised to at least WAIT_LIMIT_S.
@@ -32,7 +32,7 @@ def eventually(condition: Callable[[], T], within_s: float = WAIT_LIMIT_S, what:
     deadline_s = (polled_s := time.monotonic()) + within_s
     while not (result := condition()):
         assert time.monotonic() < deadline_s, _timeout_message(condition, within_s, what, result)
-        time.sleep(_pause_s(polled_s))
+        time.sleep(max(min_pause_s, _pause_s(polled_s)))
         polled_s = time.monotonic()
     return result
 

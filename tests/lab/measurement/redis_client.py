@@ -20,7 +20,7 @@ from pathlib import Path
 from actions.base import ActionError
 from actions.instance import Login
 from actions.redis.instance import Address
-from actions.redis.session import RedisSession, connected
+from actions.redis.session import RedisRefused, RedisSession, connected
 from agent.toolkit.security.secrets import current_secret
 from agent.toolkit.security.tls import Tls
 from tests.lab.measurement.polling_connection import now_ns
@@ -121,8 +121,9 @@ class Client:
                     await session.execute("INCR", SAMPLE)
                 is_writable = True
                 self._files["samples"].write(f"took {name} {sent_ns} {now_ns()}\n")
-            except (ActionError, TimeoutError):
-                await connection.drop()
+            except (ActionError, TimeoutError) as error:
+                if not isinstance(error, RedisRefused):  # a replica refuses every sample, and a login costs far more than a sample
+                    await connection.drop()
                 if is_writable:
                     self._files["samples"].write(f"ended {name} {now_ns()}\n")
                 is_writable = False

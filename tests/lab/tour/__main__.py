@@ -23,7 +23,7 @@ from tests.lab.tour.forwarding import Forwarder
 from tests.lab.tour.instruments import Figures, running_instruments
 from tests.lab.tour.resources import resource_usage
 from tests.lab.tour.stack import API_PORT, GROUPS, PARTS, Stack, running_stack
-from tests.lab.tour.steps import STEPS, Tour
+from tests.lab.tour.steps import STEPS, Tour, max_downtime_s
 
 INTRODUCTION = """\
 The tour runs a web shop on three hosts, with Postgres, Redis, Traefik, Consul, DNS, Prometheus, Alertmanager and two Kubernetes clusters.
@@ -69,6 +69,8 @@ def take_steps(tour: Tour) -> dict[str, Figures]:
         )
         tour.expect(figures.lost_in_postgres == figures.lost_in_redis == 0, f"no acknowledged order is lost in step {number}")
         tour.expect(figures.two_leaders_s == 0, f"no group has two leaders in step {number}")
+        limit_s = max_downtime_s(step)
+        tour.expect(not tour.is_timed or figures.downtime_s <= limit_s, f"the shop is down for at most {limit_s:.1f} s in step {number}")
     return table
 
 
@@ -110,6 +112,8 @@ def run(*, watch: bool, is_timed: bool) -> int:
             say(f"\n{resource_usage(stack.hosts, 'node2')}")
             say(f"The tour took {time.monotonic() - began_s:.0f} s.")
             say("\n".join(f"FAILED: expected that {failure}." for failure in tour.failures) or "Every expectation is met.")
+            if tour.failures:
+                say(f"The hosts' logs are in {stack.hosts.save_logs()}")
             if forwarders:
                 say(f"\n{addresses}\nPress Ctrl-C to stop the stack and remove it.")
                 with contextlib.suppress(KeyboardInterrupt):

@@ -12,8 +12,7 @@ from tests.lab.measurement.polling_connection import now_ns
 from tests.lab.measurement.postgres_client import Plan
 from tests.lab.measurement.processes import Client
 from tests.lab.network import ROOT
-from tests.lab.tour.stack import NODES, Stack
-from tests.polling import eventually
+from tests.lab.tour.stack import NODES, Stack, wait_for
 
 STOREFRONT = "192.0.2.102"
 ORDER_INTERVAL_S = 0.1
@@ -66,8 +65,8 @@ class Instruments:
         def sees_a_leader(samples: measures.Samples) -> bool:
             return any(spans[-1].last_answered_ns > since_ns for spans in samples.spans.values() if spans)
 
-        order = eventually(lambda: [row for row in self.customer.ledger() if row.sent_ns > since_ns], what="the shop accepts an order")[0]
-        eventually(lambda: all(map(sees_a_leader, self._samples())), what="the samplers see each group's leader")
+        order = wait_for(lambda: [row for row in self.customer.ledger() if row.sent_ns > since_ns], what="the shop accepts an order")[0]
+        wait_for(lambda: all(map(sees_a_leader, self._samples())), what="the samplers see each group's leader")
         return order.at_ns
 
     def figures_since(self, began_ns: int) -> Figures:

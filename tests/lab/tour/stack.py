@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
 from agent.reporting.status import GroupStatus, Level, StatusDocument, from_json
@@ -40,6 +41,9 @@ PARTS = (
     "Alertmanager",
     "Kubernetes",
 )
+
+wait_for = partial(eventually, min_pause_s=1.0)
+"""Polls slowly, because the whole stack shares this machine's cores."""
 
 
 def _new_secret() -> str:
@@ -91,7 +95,7 @@ class Stack:
 
     def wait_until_healthy(self) -> None:
         try:
-            eventually(lambda: not self.problems())
+            wait_for(lambda: not self.problems())
         except AssertionError:
             raise AssertionError(f"the stack is not healthy after {WAIT_LIMIT_S:g} s: {'; '.join(self.problems())}") from None
 

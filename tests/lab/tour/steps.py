@@ -9,20 +9,21 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
 from agent.configuration.loader import load
-from agent.decision.lease_record import MAX_CLOCK_RATE, MIN_CLOCK_RATE
+from agent.decision.lease_record import Terms
 from agent.toolkit.text import without_controls
 from tests.lab.measurement import measures
 from tests.lab.measurement.pager import ALERTMANAGER
 from tests.lab.measurement.polling_connection import now_ns
 from tests.lab.tour import outside
 from tests.lab.tour.instruments import Instruments
-from tests.lab.tour.stack import GROUPS, NODES, Stack
-from tests.polling import eventually
+from tests.lab.tour.stack import GROUPS, NODES, Stack, wait_for
 from tests.servers.name_servers import answers
 
 WIDTH = 120
 MAX_SLOWDOWN = 1.3
 """How much longer the shop may be down when three groups fail over than one group has to wait for its lease."""
+MAX_PAUSE_S = 2.0
+"""The longest pause of the shop in a step without a failover. Traefik needs that long to notice an instance that hangs."""
 DEAD_S = 75.0
 """A host stays down until every problem would have been notified, which takes a minute for those that are not urgent."""
 DNS_NAME = "db.example.test"
@@ -56,6 +57,12 @@ class Tour:
         return result.returncode
 
 
+def takeover_wait_s() -> float:
+    """Return how long one group waits for the lease of a leader that it no longer hears from."""
+    lease = load(outside.EXAMPLE / "quorate.yaml", {}).groups["pg-main"].lease
+    return Terms(lease.ttl, lease.fence_budget).takeover_wait_s
+
+
 def seconds_since(began_ns: int) -> float:
     return (now_ns() - began_ns) / 1e9
 
@@ -73,7 +80,7 @@ def misconfigure_a_standby(tour: Tour) -> None:
     def unfit_members() -> set[str]:
         return {finding.member for finding in stack.group("pg-main", "node1").findings if finding.defeats_failover}
 
-    eventually(lambda: standby in unfit_members(), what=f"{standby} is reported as unfit")
+    wait_for(lambda: standby in unfit_members(), what=f"{standby} is reported as unfit")
     tour.say(f"After {seconds_since(began_ns):.0f} s, and before anything has failed, quorate says so:")
     exit_code = tour.show("node1", "quorate status --check")
     tour.expect(exit_code == 1, f"quorate status exits with 1 for a warning, not with {exit_code}")
@@ -94,11 +101,8 @@ def cut_the_power(tour: Tour) -> None:
     tour.say(f"quorate moves {', '.join(f'{group} to {node}' for group, node in leaders.items())}, each with its VIP.")
     tour.expect(set(leaders.values()) <= {"node2", "node3"}, "every group has another leader")
     _expect_name_to_follow(tour, str(leaders["pg-main"]))
-    lease = load(outside.EXAMPLE / "quorate.yaml", {}).groups["pg-main"].lease
-    single_s = (lease.ttl + lease.fence_budget) * MAX_CLOCK_RATE / MIN_CLOCK_RATE
-    tour.say(f"The shop is back after {downtime_s:.1f} s. A single group waits up to {single_s:.1f} s for the lease of a dead host.")
-    tour.expect(not tour.is_timed or downtime_s <= MAX_SLOWDOWN * single_s, f"the shop is back within {MAX_SLOWDOWN * single_s:.1f} s")
-    tour.say(f"node1 stays down for {DEAD_S:.0f} s, to see all that the team is told:")
+    tour.say(f"The shop is back after {downtime_s:.1f} s. A single group waits up to {takeover_wait_s():.1f} s for a dead host's lease.")
+    tour.say(f"node1 stays down for {DEAD_S:.0f} s, to show every message that the team gets:")
     time.sleep(max(0.0, DEAD_S - seconds_since(began_ns)))
     _expect_one_account(tour, began_ns)
     tour.say("node1 gets its power back, and rejoins all three groups by itself.")
@@ -108,7 +112,7 @@ def cut_the_power(tour: Tour) -> None:
 
 def _expect_name_to_follow(tour: Tour, primary: str) -> None:
     address = tour.stack.address(primary)
-    eventually(lambda: list(answers(outside.ADDRESS, 53, DNS_NAME, "A")) == [address], what=f"{DNS_NAME} points to {primary}")
+    wait_for(lambda: list(answers(outside.ADDRESS, 53, DNS_NAME, "A")) == [address], what=f"{DNS_NAME} points to {primary}")
     tour.say(f"{DNS_NAME} now points to {address}.")
 
 
@@ -116,11 +120,11 @@ def _expect_one_account(tour: Tour, began_ns: int) -> None:
     messages = tour.stack.outside.messages(began_ns)
     for message in messages:
         tour.quote([f"after {(message.at_ns - began_ns) / 1e9:.0f} s, from {message.node}:", *message.text.splitlines()])
-    tour.expect(set(GROUPS) <= {subject for message in messages for subject in message.subjects}, "the team is told of all three groups")
+    tour.expect(set(GROUPS) <= {subject for message in messages for subject in message.subjects}, "the messages name all three groups")
     if tour.is_timed:
         tour.expect(bool(messages) and set(GROUPS) <= set(messages[0].subjects), "one message reports all three failovers")
         tour.expect(len(messages) <= 2, "only one more follows, to say that the host is still down")
-        tour.expect(all(message.node != ALERTMANAGER for message in messages), "nobody is paged")
+        tour.expect(all(message.node != ALERTMANAGER for message in messages), "Alertmanager sends no page")
 
 
 def cut_off_a_leader(tour: Tour) -> None:
@@ -135,7 +139,7 @@ def cut_off_a_leader(tour: Tour) -> None:
     )
     began_ns = now_ns()
     stack.hosts.network.partition([isolated], others)
-    eventually(lambda: set(stack.leaders(others[0]).values()) <= set(others), what="the others take over")
+    wait_for(lambda: set(stack.leaders(others[0]).values()) <= set(others), what="the others take over")
     tour.instruments.wait_for_order()
     leaders = stack.leaders(others[0])
     fenced_s = measures.fenced_after_s(tour.instruments.samplers[0].samples(), isolated, began_ns, now_ns())
@@ -155,10 +159,10 @@ def hang_a_backend(tour: Tour) -> None:
     tour.say("The shop on node3 hangs. Its process is still there, so systemd does nothing. Traefik stops sending it customers.")
     began_ns = now_ns()
     stack.hosts.run_on("node3", f"kill -STOP {hung_pid}")
-    run = eventually(lambda: stack.status("node3").remediations.open, what="Alertmanager calls quorate")[0]
+    run = wait_for(lambda: stack.status("node3").remediations.open, what="Alertmanager calls quorate")[0]
     tour.say(f"After {seconds_since(began_ns):.0f} s, Prometheus has fired {run.alert}, and Alertmanager has called quorate.")
     tour.say("quorate confirms the alert with its own check, restarts the unit, and checks again:")
-    eventually(lambda: not stack.status("node3").remediations.open, what="the remediation ends")
+    wait_for(lambda: not stack.status("node3").remediations.open, what="the remediation ends")
     tour.show("node3", "quorate remediation list")
     runs = json.loads(stack.hosts.run_on("node3", "quorate remediation list --output json"))
     tour.expect([(each["node"], each["state"]) for each in runs] == [("node3", "helped")], "one run has fixed the shop on node3")
@@ -173,7 +177,7 @@ def lose_a_cloudspace(tour: Tour) -> None:
     tour.say("The Kubernetes cluster west loses all its nodes. Its API server keeps answering.")
     began_ns = now_ns()
     west.clear()
-    eventually(lambda: not stack.status("node1").gates[0].is_open, what="the gate closes")
+    wait_for(lambda: not stack.status("node1").gates[0].is_open, what="the gate closes")
     tour.say(f"After {seconds_since(began_ns):.0f} s the gate is closed, so no deployment starts:")
     tour.expect(tour.show("node1", "quorate gate ha") == 1, "quorate gate exits with 1")
     tour.say("The nodes return, and the gate opens once they have stayed for 10 s.")
@@ -182,3 +186,8 @@ def lose_a_cloudspace(tour: Tour) -> None:
 
 STEPS: tuple[Callable[[Tour], None], ...] = (misconfigure_a_standby, cut_the_power, cut_off_a_leader, hang_a_backend, lose_a_cloudspace)
 """The docstring of each is its title."""
+
+
+def max_downtime_s(step: Callable[[Tour], None]) -> float:
+    """Return the limit for the whole step, including the return of a host."""
+    return MAX_SLOWDOWN * takeover_wait_s() if step in (cut_the_power, cut_off_a_leader) else MAX_PAUSE_S

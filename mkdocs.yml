@@ -21,6 +21,7 @@ nav:
   - Home: README.md
   - Contents: docs/README.md
   - Introduction:
+      - docs/demo.md
       - docs/tutorial.md
       - docs/full-stack.md
       - docs/concepts.md

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.install.needs import DEBIAN_PYTHONS
-from tests.lab.installation.debian.ansible import Run, environment, run_playbook
+from tests.lab.installation.debian.ansible import Run, environment, interrupt_playbook, run_playbook
 from tests.lab.installation.debian.group import POSTMASTER, THREE_HOSTS, history, status
 from tests.lab.installation.debian.hosts import DebianHosts, debian_hosts
 from tests.lab.installation.debian.load import write_load
@@ -59,6 +59,14 @@ class Workstation:
         assert (run.exit_code == 0) is succeeds, f"see {self.directory / 'last.log'}"
         assert not [secret for secret in self.secrets if secret in run.output]
         return run
+
+    def interrupt_once_copied(self, text: str) -> None:
+        """Interrupt a run when the first host's quorate.yaml has this text, and before its groups are compared."""
+
+        def is_copied() -> bool:
+            return text in self.hosts.run_on("pg2", "cat /etc/quorate/quorate.yaml")
+
+        interrupt_playbook(self.hosts, self.directory, is_copied, "--vault-password-file", "vault", "-e", "quorate_settle_s=600")
 
     def edit(self, old: str, new: str) -> None:
         file = self.directory / "etc/quorate.yaml"
@@ -154,13 +162,15 @@ def assert_setting_reaches_every_host(workstation: Workstation) -> None:
 
 
 def assert_harmful_change_stops_at_the_first_host(workstation: Workstation) -> None:
-    """The file is valid, but no host has that interface."""
+    """The file is valid, but no host has that interface. The first attempt is interrupted, and leaves that host with the new file."""
     before = workstation.on_each("cat /etc/quorate/quorate.yaml")
     untouched = workstation.on_each("stat -c %Z /etc/quorate/quorate.yaml")
     harmful = "address: 192.0.2.100/24, interface: eth9"
     workstation.edit("address: 192.0.2.100/24", harmful)
+    workstation.interrupt_once_copied(harmful)
     assert "vip_link" in workstation.play("-e", "quorate_timeout_s=6", succeeds=False).output
     assert workstation.on_each("cat /etc/quorate/quorate.yaml") == before
     times = workstation.on_each("stat -c %Z /etc/quorate/quorate.yaml")
     assert [name for name in THREE_HOSTS if times[name] != untouched[name]] == ["pg2"]
+    assert workstation.hosts.run_on("pg2", "ls /var/cache/quorate") == "quorate.deb"
     workstation.edit(harmful, "address: 192.0.2.100/24")

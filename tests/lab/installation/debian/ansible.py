@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import os
 import re
+import signal
 import subprocess
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
 from tests.lab.installation.debian.hosts import DebianHosts
 from tests.plugins.left_out import require_part
+from tests.polling import WAIT_LIMIT_S, eventually
 
 SSH = """#!/bin/bash
 # Ansible passes options first, and the host and the command last.
@@ -45,9 +48,26 @@ def connection_settings(hosts: DebianHosts) -> dict[str, str]:
     }
 
 
+def _command(*options: str) -> list[str]:
+    return [str(require_part("Ansible")), "-i", "inventory.ini", "quorate.yml", *options]
+
+
+def interrupt_playbook(hosts: DebianHosts, directory: Path, condition: Callable[[], bool], *options: str) -> None:
+    """Start the playbook, and press Ctrl-C once the condition is true."""
+    variables = environment(directory) | connection_settings(hosts)
+    quiet = {"stdin": subprocess.DEVNULL, "stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
+    with subprocess.Popen(_command(*options), cwd=directory, env=variables, process_group=0, **quiet) as playbook:
+        try:
+            eventually(condition, 600, min_pause_s=0.5)
+            os.killpg(playbook.pid, signal.SIGINT)
+            playbook.wait(WAIT_LIMIT_S)
+        finally:
+            playbook.kill()
+
+
 def run_playbook(hosts: DebianHosts, directory: Path, *options: str) -> Run:
     result = subprocess.run(
-        [require_part("Ansible"), "-i", "inventory.ini", "quorate.yml", *options],
+        _command(*options),
         check=False,
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,

@@ -49,9 +49,18 @@
   changed_when: false
   check_mode: false
 
+- name: Read their state before an interrupted reload
+  ansible.builtin.command:
+    argv: [cat, "{{ quorate_previous }}/groups.json"]
+  register: quorate_interrupted
+  failed_when: false
+  changed_when: false
+  check_mode: false
+
 - name: Note the state of the groups
   ansible.builtin.set_fact:
-    quorate_groups_before: "{{ quorate_groups if quorate_is_running else [] }}"
+    quorate_groups_before: >-
+      {{ [] if not quorate_is_running else quorate_interrupted.stdout | from_json if quorate_interrupted.rc == 0 else quorate_groups }}
     quorate_led_before: "{{ quorate_led_groups if quorate_is_running else [] }}"
 
 - name: Compare the package with the one that the role has last installed

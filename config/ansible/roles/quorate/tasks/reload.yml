@@ -2,11 +2,18 @@
 - name: Reload {{ quorate_turn }}
   when: inventory_hostname == quorate_turn
   block:
-    - name: Keep the present files
-      ansible.builtin.shell: >-
-        install -d -m 700 {{ quorate_cache }}/previous && rm -rf {{ quorate_cache }}/previous/etc
-        && cp -aT /etc/quorate/. {{ quorate_cache }}/previous/etc
-      changed_when: true
+    - name: Keep the present files and the state of the groups
+      ansible.builtin.shell: |
+        set -eu
+        rm -rf {{ quorate_previous }}
+        install -d -m 700 {{ quorate_previous }}
+        cd {{ quorate_previous }}
+        cp -aT /etc/quorate/. etc
+        cat > incomplete
+        mv incomplete groups.json
+      args:
+        stdin: "{{ quorate_groups_before | to_json }}"
+        creates: "{{ quorate_previous }}/groups.json"
 
     - name: Apply the new files, or else put the previous ones back
       block:
@@ -24,7 +31,7 @@
       rescue:
         - name: Put the previous files back
           ansible.builtin.shell: >-
-            cp -aT {{ quorate_cache }}/previous/etc /etc/quorate/. && quorate config reload --node {{ quorate_node | quote }}
+            cp -aT {{ quorate_previous }}/etc /etc/quorate/. && quorate config reload --node {{ quorate_node | quote }}
           changed_when: true
 
         - name: Stop
@@ -33,6 +40,6 @@
   always:
     - name: Remove the copy of the previous files
       ansible.builtin.file:
-        path: "{{ quorate_cache }}/previous"
+        path: "{{ quorate_previous }}"
         state: absent
       diff: false

@@ -15,6 +15,12 @@
     - name: Install the files
       ansible.builtin.import_tasks: copy_files.yml
 
+    - name: Remove what an interrupted reload has kept
+      ansible.builtin.file:
+        path: "{{ quorate_previous }}"
+        state: absent
+      diff: false
+
     - name: Create the directory for the settings of both units
       ansible.builtin.file:
         path: /etc/systemd/system/quorate-.service.d

@@ -17,12 +17,11 @@
         chdir: "{{ quorate_stage.path }}"
       changed_when: false
 
-    # Before the first installation, a witness has no user postgres.
     - name: Compare the files
       ansible.builtin.import_tasks: copy_files.yml
       vars:
         quorate_destination: "{{ quorate_stage.path }}/etc"
-        quorate_owner: "{{ quorate_user if quorate_user in ansible_facts.getent_passwd else 'root' }}"
+        quorate_owner: "{{ quorate_checking_user }}"
 
     - name: Upload the new package
       ansible.builtin.copy:
@@ -44,7 +43,7 @@
             python=/opt/quorate/bin/python3
         fi
         if mkdir /etc/quorate 2> /dev/null; then trap 'rmdir /etc/quorate' EXIT; fi
-        unshare --mount sh -ec 'mount --bind etc /etc/quorate; cd /; exec "$@"' sh \
+        unshare --mount sh -ec 'mount --bind etc /etc/quorate; cd /; exec "$@"' sh runuser -u {{ quorate_checking_user | quote }} -- \
             "$python" -I -m agent config check --node {{ quorate_node | quote }} /etc/quorate/quorate.yaml
       args:
         chdir: "{{ quorate_stage.path }}"
@@ -72,7 +71,7 @@
       takes_turns: "{{ quorate_is_running and not ansible_check_mode }}"
       leads: "{{ quorate_led_before | length > 0 }}"
       needs_package: "{{ quorate_needs_package }}"
-      needs_files: "{{ quorate_files_copy is changed }}"
+      needs_files: "{{ quorate_files_copy is changed or quorate_interrupted.rc == 0 }}"
 
 - name: Put the leaders last
   ansible.builtin.set_fact:

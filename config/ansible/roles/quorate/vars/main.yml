@@ -1,9 +1,13 @@
 ---
 quorate_cache: /var/cache/quorate
+# This directory exists during a host's reload. It is left behind if that is interrupted, and the next run then repeats the reload.
+quorate_previous: "{{ quorate_cache }}/previous"
 quorate_host_names: "{{ [ansible_facts.hostname, ansible_facts.nodename | replace('.', '-')] | map('lower') }}"
 quorate_instance: "{{ '' if quorate_node | lower in quorate_host_names else '@' ~ quorate_node }}"
 quorate_agent: "quorate-agent{{ quorate_instance }}"
 quorate_watchdog: "quorate-watchdog{{ quorate_instance }}"
+# Before the first installation, a witness has no user postgres.
+quorate_checking_user: "{{ quorate_user if quorate_user in ansible_facts.getent_passwd else 'root' }}"
 quorate_status_command: [quorate, status, --node, "{{ quorate_node }}", --output, json]
 # These three are evaluated again for each attempt of a task that registers quorate_status.
 quorate_groups: "{{ (quorate_status.stdout | from_json).groups if quorate_status.rc == 0 else [] }}"

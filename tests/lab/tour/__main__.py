@@ -27,7 +27,7 @@ from tests.lab.tour.steps import STEPS, Tour, max_downtime_s
 
 INTRODUCTION = """\
 The tour runs a web shop on three hosts, with Postgres, Redis, Traefik, Consul, DNS, Prometheus, Alertmanager and two Kubernetes clusters.
-The hosts are namespaces on this machine, so it needs root, cgroup v2 and about 6 GB of memory. It takes about five minutes, and
+The hosts are namespaces on this machine, so it needs root, cgroup v2 and about 6 GB of memory. It takes about six minutes, and
 leaves nothing running."""
 COLUMNS = ("step", "longest downtime", "orders", "lost in Postgres", "lost in Redis", "two leaders")
 
@@ -44,7 +44,7 @@ def obtain_servers() -> None:
         raise LabFailed("its hosts need a writable control group of version 2. Run it outside a container")
     cgroups.remove(os.getpid())
     missing = [part for part in map(needs.PARTS.__getitem__, PARTS) if part.find() is None]
-    say(f"First it fetches these, for {needs.cache_bin().parent}:" if missing else "All its servers are here, so it fetches nothing.")
+    say(f"First it fetches these, for {needs.cache_bin().parent}:" if missing else "All its servers are in the cache already.")
     for part in missing:
         say(f"  {part.name}: {part.cost}")
     if unavailable := needs.prepare(say, PARTS):
@@ -102,7 +102,7 @@ def run(*, watch: bool, is_timed: bool) -> int:
         if forwarders:
             forwarders[0].start(stack.address("node3"), API_PORT)
             forwarders[1].start(outside.ADDRESS, outside.PROMETHEUS_PORT)
-            addresses = f"Web UI: {forwarders[0].url} (any user, password {stack.tokens['read']})\nPrometheus: {forwarders[1].url}"
+            addresses = f"Web UI of node3: {forwarders[0].url} (any user, password {stack.tokens['read']})\nPrometheus: {forwarders[1].url}"
             say(addresses)
         with running_instruments(stack) as instruments:
             tour = Tour(stack, instruments, is_timed)
@@ -118,6 +118,7 @@ def run(*, watch: bool, is_timed: bool) -> int:
                 say(f"\n{addresses}\nPress Ctrl-C to stop the stack and remove it.")
                 with contextlib.suppress(KeyboardInterrupt):
                     signal.pause()
+    say("The stack is removed.")
     return EX_FAILED if tour.failures else EX_OK
 
 

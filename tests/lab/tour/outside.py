@@ -21,6 +21,7 @@ from tests.servers.one_process import OneProcess
 EXAMPLE = ROOT / "config/examples/full-stack"
 NUMBER = 41
 ADDRESS = f"192.0.2.{NUMBER}"
+INSTALLED_PROMETHEUS_PAGES = Path("/usr/share/prometheus/web")
 PROMETHEUS_PORT = 9090
 POOL = "workers"
 WORKERS = ("worker-1", "worker-2", "worker-3")
@@ -61,6 +62,19 @@ class Cloudspace(KubernetesServer):
         return json.dumps(kubeconfig(self.url, {"token": self.account_token(365 * 86400)}, **authority))
 
 
+def _web_options(directory: Path) -> list[str]:
+    """Tell an unpacked Debian Prometheus where its pages are. They link to libraries, which are in its tree unless they are installed."""
+    web = require_part("Prometheus").resolve().parents[1] / "share/prometheus/web"
+    if not web.is_dir():
+        return []
+    shutil.copytree(web, directory, symlinks=True)
+    for link in [path for path in directory.rglob("*") if path.is_symlink()]:
+        targets = [(root / link.parent.relative_to(directory) / link.readlink()).resolve() for root in (web, INSTALLED_PROMETHEUS_PAGES)]
+        link.unlink()
+        link.symlink_to(next(filter(Path.exists, targets), targets[0]))
+    return [f"--web.local-assets={directory}"]
+
+
 class Outside:
     """The services on the monitoring host. Their files are in `directory`."""
 
@@ -86,7 +100,7 @@ class Outside:
     def start_monitoring(self, alerts_token: str) -> None:
         (self._directory / "alerts.token").write_text(alerts_token, encoding="ascii")
         for name, data_option, *options in (
-            ("Prometheus", "storage.tsdb.path"),
+            ("Prometheus", "storage.tsdb.path", *_web_options(self._directory / "web")),
             ("Alertmanager", "storage.path", "--cluster.listen-address="),
         ):
             path = self._directory / name.lower()

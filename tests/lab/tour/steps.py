@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 
 from agent.configuration.loader import load
 from agent.decision.lease_record import Terms
-from agent.toolkit.text import without_controls
+from agent.toolkit.text import enumeration, without_controls
 from tests.lab.measurement import measures
 from tests.lab.measurement.pager import ALERTMANAGER
 from tests.lab.measurement.polling_connection import now_ns
@@ -72,7 +72,7 @@ def misconfigure_a_standby(tour: Tour) -> None:
     stack = tour.stack
     standby = stack.group("pg-main", "node1").heirs[0]
     rules = "/etc/postgresql/15/main/pg_hba.conf"
-    tour.say(f"Someone removes the shop's line from pg_hba.conf on {standby}, the next Postgres primary. Replication keeps working.")
+    tour.say(f"Someone removes the shop's line from pg_hba.conf on {standby}, Postgres's synchronous standby. Replication keeps working.")
     began_ns = now_ns()
     stack.hosts.run_on(standby, f"sed -i 's/^host shop /#&/' {rules}")
     stack.hosts.sql(standby, "SELECT pg_reload_conf()")
@@ -101,7 +101,7 @@ def cut_the_power(tour: Tour) -> None:
     tour.say(f"quorate moves {', '.join(f'{group} to {node}' for group, node in leaders.items())}, each with its VIP.")
     tour.expect(set(leaders.values()) <= {"node2", "node3"}, "every group has another leader")
     _expect_name_to_follow(tour, str(leaders["pg-main"]))
-    tour.say(f"The shop is back after {downtime_s:.1f} s. A single group waits up to {takeover_wait_s():.1f} s for a dead host's lease.")
+    tour.say(f"The shop is back after {downtime_s:.1f} s. Of that, {takeover_wait_s():.1f} s pass before a lease counts as expired.")
     tour.say(f"node1 stays down for {DEAD_S:.0f} s, to show every message that the team gets:")
     time.sleep(max(0.0, DEAD_S - seconds_since(began_ns)))
     _expect_one_account(tour, began_ns)
@@ -134,9 +134,7 @@ def cut_off_a_leader(tour: Tour) -> None:
     isolated = str(old_leaders["pg-main"])
     groups = [group for group, node in old_leaders.items() if node == isolated]
     others = [node for node in NODES if node != isolated]
-    tour.say(
-        f"{isolated}, which leads {' and '.join(groups)}, is cut off from the other two hosts. It keeps running, and clients reach it."
-    )
+    tour.say(f"{isolated}, which leads {enumeration(groups)}, is cut off from the other two hosts. It keeps running, and clients reach it.")
     began_ns = now_ns()
     stack.hosts.network.partition([isolated], others)
     wait_for(lambda: set(stack.leaders(others[0]).values()) <= set(others), what="the others take over")
@@ -144,7 +142,7 @@ def cut_off_a_leader(tour: Tour) -> None:
     leaders = stack.leaders(others[0])
     fenced_s = measures.fenced_after_s(tour.instruments.samplers[0].samples(), isolated, began_ns, now_ns())
     tour.expect(fenced_s is not None, f"Postgres on {isolated} stops accepting writes")
-    tour.say(f"{isolated} cannot renew its leases, and its Postgres accepts no write after {fenced_s or 0:.1f} s.")
+    tour.say(f"{isolated} cannot renew its leases, so its watchdog fences it. Its Postgres accepts no write after {fenced_s or 0:.1f} s.")
     tour.say(f"Then quorate moves {', '.join(f'{group} to {leaders[group]}' for group in groups)}.")
     _expect_name_to_follow(tour, str(leaders["pg-main"]))
     tour.say(f"The network is repaired, and {isolated} rejoins as a standby.")
@@ -190,4 +188,6 @@ STEPS: tuple[Callable[[Tour], None], ...] = (misconfigure_a_standby, cut_the_pow
 
 def max_downtime_s(step: Callable[[Tour], None]) -> float:
     """Return the limit for the whole step, including the return of a host."""
-    return MAX_SLOWDOWN * takeover_wait_s() if step in (cut_the_power, cut_off_a_leader) else MAX_PAUSE_S
+    # The host that is cut off may also lead Consul, whose election can cost a second lease period (docs/safety.md).
+    lease_periods = {cut_the_power: MAX_SLOWDOWN, cut_off_a_leader: 2.0}
+    return lease_periods[step] * takeover_wait_s() if step in lease_periods else MAX_PAUSE_S

@@ -57,6 +57,8 @@ class Invariants:
         self._timelines: dict[int, tuple[str, int]] = {}
         """The host and the epoch that created each timeline."""
         self._holders: dict[int, str] = {}
+        self._erased_leases: set[tuple[int, str]] = set()
+        """The epoch and holder of each lease that a restore has removed from the coordinator."""
         self._last_heartbeat_s: dict[str, float] = {}
         """When each voter's heartbeat last advanced."""
         self._paused_holder = ""
@@ -132,6 +134,8 @@ class Invariants:
     def _check_holds_epoch(self, host: Host, requester: AgentProcess) -> None:
         record = self._cluster.lease()
         epoch = _epoch_of(requester)
+        if (epoch, host.name) in self._erased_leases:
+            return  # it won that epoch first, and cannot know of the restore yet (docs/protocol.md)
         if record is not None and record.epoch == epoch and record.holder != host.name:
             self._cluster.fail("quorate-action", f"{host.name} was promoted in epoch {epoch}, which is {record.holder}'s")
 
@@ -220,6 +224,8 @@ class Invariants:
             if heartbeat is not before.entries.get(heartbeat_key):
                 self._last_heartbeat_s[voter.name] = self._cluster.now_s
                 self.writes.on_heartbeat(voter, b"" if heartbeat is None else heartbeat.value)
+        if source == "restore" and (erased := lease_in(before)) is not None:
+            self._erased_leases.add((erased.epoch, erased.holder))
         key = lease_key(GROUP)
         old = before.entries.get(key)
         new = after.entries.get(key)

@@ -30,6 +30,7 @@ from agent.decision.command import (
     WriteReceipt,
 )
 from agent.decision.context import Context
+from agent.decision.election import handover
 from agent.decision.election.succession import initial_sync_names
 from agent.decision.election.votes import local_vote
 from agent.decision.engine_contract import RejoinStep
@@ -171,6 +172,12 @@ def stop(cause: str, *, immediate: bool = False, successor: str = "") -> Callabl
 def hand_over(ctx: Context, cause: str) -> tuple[Command, ...]:
     """Build the command for a planned step-down, which demotes the primary if the engine allows that."""
     return stop(cause, successor=safeguards.demotion_successor(ctx, cause))(ctx)
+
+
+def stop_receiving(ctx: Context) -> tuple[Command, ...]:
+    """Build the command that stops replication. The successor in a switchover first waits for the primary's last WAL."""
+    awaits_stream_end = ctx.held_lease is None and not ctx.is_lease_free and handover.awaits_last_wal(ctx)
+    return (StopReceiving(conditions.current_epoch(ctx), awaits_stream_end=awaits_stream_end),)
 
 
 def promote(ctx: Context) -> tuple[Command, ...]:

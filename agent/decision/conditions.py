@@ -26,7 +26,7 @@ from agent.decision.command import (
     WriteReceipt,
 )
 from agent.decision.context import BACKOFF_S, Context
-from agent.decision.election import handover
+from agent.decision.election import confirmed_writes, handover
 from agent.decision.election.candidate import ObjectionKind
 from agent.decision.election.quorum import FRESH_PERIODS, is_fresh
 from agent.decision.election.succession import (
@@ -609,8 +609,12 @@ def must_stop_receiving(ctx: Context) -> bool:
         needs_final_position = ctx.engine.survives_a_crash and (ctx.data_loss is not None or ctx.keeps_sync_set)
         may_be_replaying = needs_final_position and service.stopped_for_epoch is None and not is_paused(ctx)
         return service.upstream is not None or service.receiving or may_be_replaying
-    is_due = ctx.is_lease_free or handover.awaits_last_wal(ctx)
+    is_due = ctx.is_lease_free or handover.awaits_last_wal(ctx) or _must_report_again(ctx)
     return ctx.engine.has_data and is_due and ctx.record is not None and ctx.view.service.stopped_for_epoch != ctx.record.epoch
+
+
+def _must_report_again(ctx: Context) -> bool:
+    return ctx.record is not None and confirmed_writes.must_report_again(ctx.view.node, ctx.view.service.upstream, ctx.group, ctx.record)
 
 
 def may_be_overwritten(ctx: Context) -> bool:

@@ -319,7 +319,9 @@ class Context:
                 return None  # the operator has accepted this loss
         crash_loss = self.engine.loss(self.view.service, quorum.last_heartbeats(self.view, self.now), record)
         loss = crash_loss or acknowledged.data_loss(self.view, record, candidates, self.engine, self.now)
-        return loss or (self._unchecked_loss(record) if override is None else None)
+        if loss is not None or override is not None:
+            return loss
+        return self._unchecked_loss(record) or confirmed_writes.loss_since_election(self.view, record, self.engine, self.now)
 
     def _unchecked_loss(self, record: LeaseRecord) -> Loss | None:
         """Return a possible loss if this Redis has restarted, and cannot be compared with every replica as `sync` requires."""

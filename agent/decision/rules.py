@@ -22,7 +22,6 @@ from agent.decision.command import (
     Resource,
     SealService,
     StopPointingEndpoints,
-    StopReceiving,
     UnsealService,
 )
 from agent.decision.context import Context
@@ -298,7 +297,7 @@ TABLE: tuple[Rule, ...] = (
         "stop-receiving",
         "The lease is free or was just taken, or the primary is stopping for this member. Stop replicating, and read the final position.",
         conditions.must_stop_receiving,
-        lambda ctx: (StopReceiving(conditions.current_epoch(ctx), awaits_stream_end=ctx.held_lease is None and not ctx.is_lease_free),),
+        command_builders.stop_receiving,
     ),
     _service(
         "fetch-wal",

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from agent.decision.election.quorum import is_fresh
-from agent.decision.engine_contract import Engine
+from agent.decision.engine_contract import Engine, Loss
 from agent.decision.group import GroupSpec
 from agent.decision.lease import LeaseRecord, LeaseState, Position
 from agent.decision.replication.divergence import EMPTY_POSITION
@@ -71,7 +71,35 @@ def doubt_about(
         return Doubt(f"it lacks writes that {newest.node} had before its promotion (durability: sync)")
     if missing := missing_replicas(group, newest.node, members, now):
         return missing
-    replicas = [members[name] for name in sorted(group.members) if name != newest.node]
+    return _doubt_from([members[name] for name in sorted(group.members) if name != newest.node], position, record, engine)
+
+
+def must_report_again(name: str, upstream: str | None, group: GroupSpec, record: LeaseRecord) -> bool:
+    """Return whether this replica must report its final position to a leader that has taken the lease by force, in `sync`.
+
+    The former primary is still running after such an election. A replica that has not seen the takeover may follow it again meanwhile.
+    """
+    newest = record.newest_promotion
+    if not group.keeps_confirmed_writes or newest is None or newest.node == record.holder:
+        return False
+    is_forced = any(epoch >= newest.epoch for epoch in record.forced_epochs)
+    return is_forced and name not in (newest.node, record.holder) and upstream != record.holder
+
+
+def loss_since_election(view: View, record: LeaseRecord, engine: Engine, now: Instant) -> Loss | None:
+    """Return why this leader may lack a write that a replica has confirmed since a forced takeover, or None if it has them all."""
+    group = view.group
+    upstreams = {name: member.upstream for name, member in view.members.items()}
+    names = [name for name in sorted(group.members) if must_report_again(name, upstreams.get(name), group, record)]
+    if not names or view.service.state is not ServiceState.STANDBY:
+        return None
+    if absent := [name for name in names if not is_fresh(view.members.get(name), group.renew_s, now)]:
+        return Loss(f"waiting for the final position of {', '.join(absent)}", is_inconclusive=True)
+    doubt = _doubt_from([view.members[name] for name in names], view.service.position or EMPTY_POSITION, record, engine)
+    return None if doubt is None else Loss(doubt.sentence, is_inconclusive=doubt.is_brief)
+
+
+def _doubt_from(replicas: list[MemberView], position: Position, record: LeaseRecord, engine: Engine) -> Doubt | None:
     if unreported := [replica.name for replica in replicas if replica.stopped_for_epoch != record.epoch]:
         return Doubt(f"waiting for the final position of {', '.join(unreported)}", is_brief=True)
     ahead = [m.name for m in replicas if _position(m) > position and m.diverged is None and not engine.divergence(m, record)]

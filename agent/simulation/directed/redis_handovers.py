@@ -8,7 +8,7 @@ from functools import partial
 
 from agent.decision.lease import LeaseState
 from agent.decision.view import IntentKind
-from agent.simulation.consul import Interception
+from agent.simulation.consul import Interception, Request
 from agent.simulation.directed.redis import PROGRESS_AFTER_HEAL, expect_saved_writes, redis_plan
 from agent.simulation.directed.scenario import Scenario, Script, writes_lease
 from agent.simulation.directed.schedule import directed
@@ -137,6 +137,32 @@ def confirmer_is_cut_off_for_long(scenario: Scenario) -> Script:
     yield 20.0
     scenario.reconnect(third.name, scenario.world.hosts)
     yield from expect_saved_writes(scenario, confirmed)
+
+
+@directed("redis-confirmer-misses-the-takeover", plan=_sync_plan)
+def replica_follows_the_replaced_primary_again(scenario: Scenario) -> Script:
+    """In `sync`, a replica loses the coordinator during a forced takeover. It returns to the old primary, and confirms its last writes."""
+    yield from scenario.wait_until_stable()
+    holder, _, _ = scenario.hosts_by_role()
+    holder.refuses_to_stop = holder.is_out_of_reach = True
+    uninformed = list(scenario.world.members)
+
+    def is_takeover(request: Request) -> bool:
+        winners = [host for host in uninformed if host is not holder and writes_lease(request, host)]
+        uninformed[:] = [host for host in uninformed if host not in winners]
+        return bool(winners)
+
+    def hide_the_takeover() -> None:
+        for host in uninformed:
+            scenario.partition_from_consul(host)
+
+    scenario.intercept(is_takeover, Interception(delay_s=0.05), hide_the_takeover)
+    yield from scenario.wait_until(lambda: scenario.record is not None and scenario.record.holder != holder.name, 30.0)
+    yield 8.0
+    holder.refuses_to_stop = holder.is_out_of_reach = False
+    for host in scenario.world.members:
+        scenario.reconnect(host.name, scenario.world.hosts)
+    yield from scenario.expect_primary("no member was promoted")
 
 
 @directed("redis-restarts-without-its-confirmer", plan=_sync_plan)

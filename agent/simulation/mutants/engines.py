@@ -133,6 +133,12 @@ def redis_sync_elects_without_every_position() -> Patch:
     return always_returns(confirmed_writes.doubt_about, value=None)
 
 
+@mutant("redis-sync-trusts-a-forced-election", violates="no-acknowledged-loss", schedule="redis-confirmer-misses-the-takeover")
+def redis_sync_promotes_without_a_second_report() -> Patch:
+    """In `sync`, the winner of a forced takeover is promoted although a replica may have followed the former primary again."""
+    return always_returns(confirmed_writes.must_report_again, value=False)
+
+
 @mutant("redis-sync-restarts-alone", violates="no-acknowledged-loss", schedule="redis-restarts-without-its-confirmer")
 def redis_sync_promotes_a_restarted_primary() -> Patch:
     """In `sync`, a restarted primary is promoted although an unreachable replica may have later writes."""

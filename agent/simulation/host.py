@@ -27,7 +27,7 @@ class Surroundings(Protocol):
 
     def new_agent(self, host: Host) -> AgentProcess: ...
 
-    def on_promotion(self, host: Host, requester: AgentProcess) -> None: ...
+    def on_promotion(self, host: Host, requester: AgentProcess, promotion_id: int) -> None: ...
 
     def on_fence(self, host: Host, cause: str) -> None: ...
 
@@ -124,7 +124,7 @@ class Host(Machine):
                 scheduler.after(0.2, finish)
                 return
             scheduler.log_event(self.name, "service.promoted", database.end_promotion(timeline, is_requester_running=requester.is_running))
-            self._surroundings.on_promotion(self, requester)
+            self._surroundings.on_promotion(self, requester, promotion_id)
             self.watchdog.on_service_writable()
 
         scheduler.after(scheduler.rng.uniform(low, high), finish)

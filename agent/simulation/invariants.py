@@ -57,8 +57,8 @@ class Invariants:
         self._timelines: dict[int, tuple[str, int]] = {}
         """The host and the epoch that created each timeline."""
         self._holders: dict[int, str] = {}
-        self._erased_leases: set[tuple[int, str]] = set()
-        """The epoch and holder of each lease that a restore has removed from the coordinator."""
+        self._erased_promotions: set[int] = set()
+        """The ID of each promotion that was in progress when a restore removed its lease from the coordinator."""
         self._last_heartbeat_s: dict[str, float] = {}
         """When each voter's heartbeat last advanced."""
         self._paused_holder = ""
@@ -90,7 +90,7 @@ class Invariants:
         if paused_leader is not None and paused_leader.database.is_serving and not paused_leader.is_port_open:
             self._cluster.fail("pause-disarms", f"the port of {paused_leader.name} was closed during a pause")
 
-    def on_promotion(self, host: Host, requester: AgentProcess) -> None:
+    def on_promotion(self, host: Host, requester: AgentProcess, promotion_id: int | None = None) -> None:
         """Check the invariants for a server that has just become writable."""
         self.promotions += 1
         self.check_writers()
@@ -100,7 +100,8 @@ class Invariants:
             self._check_no_other_leader(host)
         self.writes.given_up.difference_update(host.database.log)
         self.writes.check_new_primary(host)
-        self._check_holds_epoch(host, requester)
+        if promotion_id not in self._erased_promotions:  # nothing can stop such a promotion (docs/protocol.md)
+            self._check_holds_epoch(host, requester)
 
     def _check_new_timeline(self, host: Host, epoch: int) -> None:
         """Check that the promotion uses a new timeline.
@@ -134,8 +135,6 @@ class Invariants:
     def _check_holds_epoch(self, host: Host, requester: AgentProcess) -> None:
         record = self._cluster.lease()
         epoch = _epoch_of(requester)
-        if (epoch, host.name) in self._erased_leases:
-            return  # it won that epoch first, and cannot know of the restore yet (docs/protocol.md)
         if record is not None and record.epoch == epoch and record.holder != host.name:
             self._cluster.fail("quorate-action", f"{host.name} was promoted in epoch {epoch}, which is {record.holder}'s")
 
@@ -225,7 +224,8 @@ class Invariants:
                 self._last_heartbeat_s[voter.name] = self._cluster.now_s
                 self.writes.on_heartbeat(voter, b"" if heartbeat is None else heartbeat.value)
         if source == "restore" and (erased := lease_in(before)) is not None:
-            self._erased_leases.add((erased.epoch, erased.holder))
+            promotions = (host.database.promoting for host in self._cluster.members if host.name == erased.holder)
+            self._erased_promotions.update(promotion_id for promotion_id in promotions if promotion_id is not None)
         key = lease_key(GROUP)
         old = before.entries.get(key)
         new = after.entries.get(key)

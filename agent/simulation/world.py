@@ -46,8 +46,8 @@ class World(Cluster):
     def new_agent(self, host: Host) -> AgentProcess:
         return SimulatedAgent(self.replication, host, self.parts.service)
 
-    def on_promotion(self, host: Host, requester: AgentProcess) -> None:
-        self.invariants.on_promotion(host, requester)
+    def on_promotion(self, host: Host, requester: AgentProcess, promotion_id: int) -> None:
+        self.invariants.on_promotion(host, requester, promotion_id)
 
     def on_restore(self, host: Host) -> None:
         self.invariants.writes.on_restore(host)

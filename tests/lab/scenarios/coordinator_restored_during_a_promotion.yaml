@@ -25,7 +25,7 @@ steps:
       loser=$(tr 23 32 < $LAB/winner)
       key quorate/main/lease "$(sed -E "s/(\"holder\": ?\")h[23]/\1$loser/" $LAB/record)"
       touch $LAB/restored
-      eventually grep -q 'promoted in epoch 2' $LAB/$(< $LAB/winner)/agent.log
+      eventually grep -q '"event": "service.promoted"' $LAB/$(< $LAB/winner)/agent.log
       key quorate/main/lease | prints "(2, '$loser')" json "(epoch, holder)"
   - {wait: 0s, fault: heal}
   - {wait: 0s, host: h1, shell: "obey 'quorate recover *' --accept-data-loss; eventually rebuild main"}

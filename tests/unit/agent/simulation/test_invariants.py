@@ -133,6 +133,24 @@ def test_former_leaders_late_promotion_is_no_violation_during_the_new_leaders_fe
 
 
 @pytest.mark.extended
+def test_only_a_promotion_that_began_before_a_restore_may_end_in_the_epoch_of_another_member() -> None:
+    world = healthy_world()
+    leader = world.primary()
+    assert leader is not None
+    assert leader.agent is not None
+    agent = leader.agent
+    loser = non_leader_name(world)
+    before, after = snapshots_around_change(world, lambda record: replace(record, holder=loser))
+    leader.database.promoting = 1
+    world.invariants.on_commit(Commit(before, after, world.now_s, "restore"))
+    world.consul.store.entries = after.entries
+    leader.database.timeline = 98
+    world.invariants.on_promotion(leader, agent, promotion_id=1)
+    leader.database.timeline = 99
+    assert_violates("quorate-action", lambda: world.invariants.on_promotion(leader, agent, promotion_id=2))
+
+
+@pytest.mark.extended
 def test_reusing_a_timeline_is_a_violation() -> None:
     world = healthy_world()
     leader = world.primary()

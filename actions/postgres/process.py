@@ -29,6 +29,8 @@ from agent.watchdog.evidence import STATUS_LINE, require_no_hidden_postgres
 from agent.watchdog.process import runs_as_owner, title_of
 from agent.watchdog.process_access import inspect
 
+PORT_LINE = 3
+
 
 def current_postmaster(data_dir: Path) -> Process | None:
     """Return the running postmaster, or None if there is none. Zombies and unrelated processes with its pid do not count."""
@@ -45,6 +47,12 @@ def request_reload(data_dir: Path) -> None:
 def is_stopping(data_dir: Path) -> bool:
     """Return whether the postmaster has been told to shut down, according to the status in its lock file."""
     return any(line.strip() == b"stopping" for line in _read_lines(data_dir / "postmaster.pid")[STATUS_LINE:])
+
+
+def listening_port(data_dir: Path) -> int | None:
+    """Return the port in the postmaster's lock file, or None if it has not been written yet."""
+    lines = _read_lines(data_dir / "postmaster.pid")
+    return int(lines[PORT_LINE]) if len(lines) > PORT_LINE and lines[PORT_LINE].isdigit() else None
 
 
 def processes_of(data_dir: Path) -> tuple[int, ...]:

@@ -317,6 +317,9 @@ class PostgresReader:
         was_primary = has_responded and self._last_response.state is ServiceState.PRIMARY
         if reason is Reason.STARTING and was_primary and files.is_sealed and not files.is_stopping:
             return ServiceView(ServiceState.CRASHED, sentence="a Postgres process has crashed, and the server is in crash recovery")
+        if reason is Reason.REFUSED and files.port not in (None, self._instance.port):
+            mismatch = f"Postgres listens on port {files.port}, but postgres.port is {self._instance.port}. Change one of them"
+            return ServiceView(ServiceState.STARTING, sentence=mismatch, unhealthy_reason=mismatch, is_stopping=files.is_stopping)
         return ServiceView(ServiceState.STARTING, sentence=sentence, is_stopping=files.is_stopping)
 
     async def _is_busy(self, timeout_s: float) -> bool:

@@ -14,7 +14,7 @@ from actions.instance_process import Process, has_working_directory, identify_pr
 from actions.postgres.files import AUTO_CONF, RECOVERY_SIGNAL, is_sealed, reachable_timeline, read_history
 from actions.postgres.instance import PostgresInstance
 from actions.postgres.offline import OfflineFacts, known_offline, run_controldata
-from actions.postgres.process import is_stopping, was_started_by_agent
+from actions.postgres.process import is_stopping, listening_port, was_started_by_agent
 from actions.postgres.server_log import exit_cause
 from actions.postgres.settings import configured_target
 from agent.decision.view import Branch
@@ -39,6 +39,8 @@ class ServerFiles:
     restore_files: FileSignature | None
     """The files that define an operator's point-in-time restore, or None if there is no such restore."""
     restore_target: str = ""
+    port: int | None = None
+    """The port of a running server that has not responded."""
     control: OfflineFacts | None = None
     """The control data of a stopped server, unless it cannot be read."""
     error: str = ""
@@ -93,6 +95,7 @@ def _read(instance: PostgresInstance, volumes: Iterable[Path], facts: PostgresFa
         timeline=timeline,
         history=tuple(Branch(parent, lsn) for parent, lsn in read_history(data_dir, timeline)) if timeline else (),
         restore_files=None if is_primary else _restore_files(instance, postmaster),
+        port=listening_port(data_dir) if facts is None and postmaster is not None else None,
         control=control,
     )
 

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import re
 import shutil
+from dataclasses import replace
 
 import psycopg
 import pytest
@@ -13,9 +15,10 @@ from actions.postgres.offline import read_offline
 from actions.postgres.promotion import Promote
 from actions.postgres.recovery import PRIMARY_MARKER, needs_single_user_recovery
 from actions.postgres.replication import Follow
+from agent.demo.throwaway_postgres import free_port
 from agent.engines.postgres.adapter import PostgresAdapter
 from tests.integration.postgres.test_crash_recovery import assert_recovers, crashed_under_load, large_transaction
-from tests.polling import eventually_async
+from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.servers.postgres import make_server_dir, oldest_and_newest
 from tests.servers.postgres_member import member, new_server, standby_of
 
@@ -100,6 +103,17 @@ async def test_standby_follows_even_if_restore_command_outlasts_the_retry_interv
     await n2.do(Follow(n2.instance, n2.session, n1.upstream))
     n1.server.psql("INSERT INTO t VALUES (1)")
     await wait_until_caught_up(n1, n2)
+
+
+async def test_a_server_on_another_port_is_reported_with_both_ports(pair):
+    n1, _ = pair
+    wrong_port = free_port()
+    service = PostgresAdapter(replace(n1.instance, port=wrong_port), {}, 2.0)
+    try:
+        view = await service.read(WAIT_LIMIT_S)
+    finally:
+        await service.close()
+    assert re.findall(r"\d+", view.unhealthy_reason) == [str(n1.server.port), str(wrong_port)]
 
 
 async def test_a_former_primary_disconnects_only_its_older_network_clients(pair):

@@ -186,7 +186,8 @@ class GroupOperations:
         loop = self._loops.get(group)
         record = None if loop is None or loop.view is None else loop.view.lease.record
         if record is None:
-            raise CoordinationRefused(f"this node cannot read the lease of group {group}")
+            causes = () if loop is None or loop.decision is None else loop.decision.forecast.blocking
+            raise CoordinationRefused(f"this node knows no leader of group {group}: {'; '.join(causes) or 'it has not read the lease yet'}")
         identity = await submit(self.coordinator_of(group), self._clock, group, kind, node, who, why, TIMEOUT_S)
         self._audit.note(EventKind.INTENT_SUBMITTED, group, record.epoch, f"{kind.value} requested by {who}: {why}", identity=identity)
         return identity

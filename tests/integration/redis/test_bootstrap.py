@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import re
+import subprocess
+import sys
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -9,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.plugins.left_out import require_part
-from tests.polling import eventually_async
+from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.servers.redis_group import PASSWORD, RedisGroup
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]
@@ -41,6 +44,19 @@ async def test_running_master_leads_rather_than_a_long_disconnected_replica(tmp_
         group.start()
         assert await group.wait_healthy() == "r1"
         assert "new" in group.raw_reply("r1", "GET", "a")
+
+
+async def test_switchover_before_the_bootstrap_names_the_members_that_it_waits_for(tmp_path: Path) -> None:
+    async with new_group(tmp_path, {}) as group:
+        group.start(("r1",))
+        options = ["--yes", "--config", str(tmp_path / "quorate.yaml"), "--node", "r1"]
+
+        def outcome() -> tuple[int, list[str]]:
+            command = [sys.executable, "-m", "agent", "switchover", "cache", *options]
+            result = subprocess.run(command, check=False, capture_output=True, text=True, timeout=WAIT_LIMIT_S)
+            return result.returncode, re.findall(r"\br[23]\b", result.stderr)
+
+        await eventually_async(lambda: outcome() == (1, ["r2", "r3"]))
 
 
 async def test_master_with_a_slow_save_is_not_killed_during_bootstrap(tmp_path: Path) -> None:

@@ -187,7 +187,7 @@ class GroupOperations:
         record = None if loop is None or loop.view is None else loop.view.lease.record
         if record is None:
             causes = () if loop is None or loop.decision is None else loop.decision.forecast.blocking
-            raise CoordinationRefused(f"this node knows no leader of group {group}: {'; '.join(causes) or 'it has not read the lease yet'}")
+            raise CoordinationRefused(f"this node sees no lease of group {group}: {'; '.join(causes) or 'it has not read one yet'}")
         identity = await submit(self.coordinator_of(group), self._clock, group, kind, node, who, why, TIMEOUT_S)
         self._audit.note(EventKind.INTENT_SUBMITTED, group, record.epoch, f"{kind.value} requested by {who}: {why}", identity=identity)
         return identity

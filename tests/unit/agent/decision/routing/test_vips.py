@@ -32,11 +32,13 @@ def test_only_a_primary_with_a_valid_lease_assigns_vips(case: tuple[Scene, Memor
 
 @given(scenes())
 def test_lease_release_waits_for_the_fence_budget_if_a_vip_is_still_assigned(case: tuple[Scene, Memory]) -> None:
-    decision = decide(case[1], case[0].view, case[0].now)
+    """The wait begins when a fence or a completed stop has first verified the service's present state."""
+    view = case[0].view
+    decision = decide(case[1], view, case[0].now)
     if any(isinstance(command, VacateLease) for command in decision.commands):
-        fence = case[0].view.outcomes["FenceService"]
-        waited_ns = case[0].now.raw_ns - fence.ended_at.raw_ns
-        assert not any(vip.present is not False for vip in case[0].view.vips) or waited_ns >= 0.4e9
+        outcomes = [view.outcomes[name] for name in ("FenceService", "StopService") if name in view.outcomes]
+        verified_ns = min(each.ended_at.raw_ns for each in outcomes if each.ok and each.ended_at.raw_ns >= view.service.since.raw_ns)
+        assert all(vip.present is False for vip in view.vips) or case[0].now.raw_ns - verified_ns >= 0.4e9
 
 
 @pytest.mark.parametrize(

@@ -11,6 +11,10 @@ from agent.preconditions.definition import Context, Observation, Precondition, p
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
 
+def _ends_failure(observation: Observation) -> bool:
+    return observation.state is FindingState.PASSED or not observation.is_testable
+
+
 class ResultTracker:
     """The results of one precondition in one context."""
 
@@ -29,7 +33,10 @@ class ResultTracker:
         self._failing_since = {}
 
     def record(self, observations: Sequence[Observation], now: Instant, wall_s: float, *, counts_at_once: bool = False) -> None:
-        """Replace the results with those of a new run. A run that could not test a subject does not interrupt its failure."""
+        """Replace the results with those of a new run. A run that could not test a subject does not interrupt its failure.
+
+        An untestable subject does interrupt it, because that is the normal state of a working setup.
+        """
         names = [entry.name for entry in self.precondition.result_names if entry.applies(self.context)]
         by_name: dict[str, list[Observation]] = {name: [] for name in names}
         for observation in observations:
@@ -51,7 +58,7 @@ class ResultTracker:
         self._failing_since[name] = {
             subject: since
             for subject, since in self._failing_since[name].items()
-            if (latest[subject].state is not FindingState.PASSED if subject in latest else has_not_run)
+            if (not _ends_failure(latest[subject]) if subject in latest else has_not_run)
         }
         previous = {result.subject: result for result in self.results if result.name == name}
         unresolved = {result.subject for result in previous.values() if result.degrades or result.is_pending}

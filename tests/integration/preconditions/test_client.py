@@ -73,10 +73,10 @@ class Witness:
         view = self.loop.view
         self.loop.view = replace(view, members={**view.members, **{name: replace(view.members[name], **heartbeat) for name in names}})
 
-    async def results(self, after_s: float = 1000) -> dict[str, str]:
+    async def results(self, after_s: float = 1000, *, counts_at_once: bool = True) -> dict[str, str]:
         self.clock.instant = self.clock.instant.after(after_s)
         self.hears("pg1", "pg2", "edge1", heartbeat_at=self.clock.instant)
-        await self.tester.run(counts_at_once=True)
+        await self.tester.run(counts_at_once=counts_at_once)
         return {
             result.subject: result.state if result.state != "failed" else "unfit" if result.member == "pg2" else result.severity
             for result in self.tester.results
@@ -279,6 +279,7 @@ async def test_node_that_cannot_log_in_raises_no_false_alarm(redis_pair: tuple[R
     assert await witness.results() == {"route": "unknown", "pg2": "unknown"}
     assert not any(result.is_pending for result in witness.tester.results)
     witness.hears("pg2", preconditions=PreconditionReport(client=ClientReport(epoch=3, problem="rejected")))
+    assert (await witness.results(counts_at_once=False))["route"] == "unknown", "its first failure does not confirm this one"
     assert await witness.results() == REJECTED
 
 

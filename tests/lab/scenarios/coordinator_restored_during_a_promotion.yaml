@@ -1,7 +1,8 @@
 about: >-
   This shows a limit in docs/safety.md. The coordinator is restored while the winner of an election is being promoted, and the winner is
   too slow to see it. The loser's delayed takeover then commits, which a script imitates by writing its record. The winner becomes the
-  primary of an epoch that the coordinator gives to the loser. The loser is not promoted beside it, and `recover` repairs the group.
+  primary of an epoch that the coordinator gives to the loser. The loser is not promoted beside it. The next epoch needs `recover` if an
+  agent has seen a later renewal than the script's record, and otherwise an election begins it.
 coordinator: {type: consul}  # etcd is restored by a restart of its servers, which takes longer than the promotion may
 start: {leader: h1, coordinator_leader: h1}
 group: {lease: {ttl: 20s}}
@@ -28,7 +29,13 @@ steps:
       eventually grep -q '"event": "service.promoted"' $LAB/$(< $LAB/winner)/agent.log
       key quorate/main/lease | prints "(2, '$loser')" json "(epoch, holder)"
   - {wait: 0s, fault: heal}
-  - {wait: 0s, host: h1, shell: "obey 'quorate recover *' --accept-data-loss; eventually rebuild main"}
+  - wait: 0s
+    host: h1
+    shell: |
+      has_later_epoch() { prints True status "epoch > 2"; }
+      recover_if_advised() { if advises 'quorate recover *'; then obey "$ADVICE" --accept-data-loss || exit; fi; has_later_epoch; }
+      eventually recover_if_advised
+      eventually rebuild main
 until: whole
 expect: {writable_overlap_s_max: 0}
 downtime_differs:

@@ -98,7 +98,6 @@ def run(name: str, coordinator: str) -> None:
     timeline = "\n".join(f"{entry['at_s']:9.3f}  {entry['what']}" for entry in outcome.pop("timeline"))
     assert outcome["ok"], f"{json.dumps(outcome, indent=1)}\n{timeline}\n{progress}"
     assert process.returncode == 0
-    print(json.dumps(outcome))  # noqa: T201 - with -s, for tests/bench/figures.md
 
 
 RUNS = sorted({*((name, load(SCENARIOS / f"{name}.yaml").default_coordinator) for name in NAMES), *ON_ETCD, *SMOKE})

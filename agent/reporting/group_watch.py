@@ -9,7 +9,7 @@ from agent.decision.high_water_mark import TimedMark
 from agent.decision.lease import LeaseRecord, LeaseState
 from agent.decision.replication.durability import SyncWait
 from agent.decision.sites import view_for_display
-from agent.decision.view import View
+from agent.decision.view import ServiceState, View
 from agent.reporting.lag import LagWatch
 from agent.reporting.write_availability import (
     WriteAvailability,
@@ -39,6 +39,8 @@ class GroupWatch:
         self.changed_wall_s: float | None = None
         """The time of the last leader change, or None if it is not known."""
         self._leader: str | None = None
+        self._is_formed = False
+        """Whether the group has served clients. The time before that is not downtime."""
         self._sites: SiteWatch | None = None
 
     def observe(self, view: View, wait: SyncWait | None, now: Instant, wall_s: float) -> WriteAvailability:
@@ -66,8 +68,8 @@ class GroupWatch:
                 )
         self.writes = next_availability(self.writes, observation)
         self.service = next_availability(self.service, observe_service(view, observation, self.service, now))
-        is_formed = self.service.last_write_at is not None or (record is not None and record.epoch > 1)
-        if is_formed and self.on_writes is not None:
+        self._is_formed = self._is_formed or self.service.last_write_at is not None or _has_had_a_primary(view, record, now)
+        if self._is_formed and self.on_writes is not None:
             self.on_writes(self.service, view.group.renew_s, is_paused=record is not None and record.paused)
         return self.writes
 
@@ -79,6 +81,16 @@ class GroupWatch:
 
             self._sites = SiteWatch(self.lag)
         return self._sites
+
+
+def _has_had_a_primary(view: View, record: LeaseRecord | None, now: Instant) -> bool:
+    """In the first epoch, the evidence is the last heartbeat of a leader that has fallen silent. A live one may still lack its VIPs."""
+    if record is None:
+        return False
+    leader = view.members.get(record.holder)
+    return record.epoch > 1 or (
+        leader is not None and leader.state is ServiceState.PRIMARY and not is_fresh(leader, view.group.renew_s, now)
+    )
 
 
 def _last_renewal(last_seen: TimedMark, record: LeaseRecord, now: Instant, wall_s: float) -> Instant | None:

@@ -64,6 +64,21 @@ def test_restarted_agent_counts_downtime_from_the_last_renewal_that_it_saw(
     )
 
 
+@pytest.mark.parametrize(("last_state", "expected"), [(ServiceState.PRIMARY, [None, False]), (ServiceState.STANDBY, [])])
+def test_agent_that_starts_during_the_first_outage_records_it_if_the_group_has_had_a_primary(
+    last_state: ServiceState, expected: list[bool | None]
+) -> None:
+    """The leader of epoch 1 is dead at first, and then returns with its service down."""
+    recorded = []
+    watch = GroupWatch()
+    watch.on_writes = lambda writes, _interval_s, **_: recorded.append(writes.accepts_writes)
+    view = replace(led_by("pg1", 1), node="pg2", held_lease=None, service=ServiceView(ServiceState.DOWN))
+    for state, age_s in ((last_state, LONG_AGO_S), (ServiceState.DOWN, 0.0)):
+        leader = replace(view.members["pg1"], state=state, heartbeat_at=NOW.after(-age_s))
+        watch.observe(replace(view, members={**view.members, "pg1": leader}), None, NOW, WALL_S)
+    assert recorded == expected
+
+
 def test_status_includes_the_verdict_and_each_standbys_lag_in_seconds() -> None:
     watch = GroupWatch()
     view = leading_view()

@@ -187,7 +187,8 @@ class RedisGroup:
     def kill(self, name: str) -> None:
         """Send SIGKILL to this member's Redis."""
         for pid in service_pids(str(self.data_dir(name)), os.geteuid()):
-            os.kill(pid, signal.SIGKILL)
+            with suppress(ProcessLookupError):  # it was already exiting
+                os.kill(pid, signal.SIGKILL)
 
     async def power_cut(self) -> str:
         """Kill all agents and servers at once and return the last leader. On a busy machine it may differ from the first."""

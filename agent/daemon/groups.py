@@ -173,6 +173,7 @@ class Groups:
         reporter = GroupReporter(parts.audit, parts.metrics, parts.clock, coordinator, parts.state_dir.last_seen(spec.name))
         reporter.drill_note = lambda: parts.drill_note(spec.name)
         parts.watches[spec.name] = reporter.watch
+        runtime_state.downtime_s = reporter.watch.downtime_s
         recorder = Recorder(self._decision_records, parts.clock)
         loop = GroupLoop(
             context,

@@ -538,6 +538,8 @@ class MemberView:
     """As in ServiceView. Agents up to 0.4.0 report it as `receiving`."""
     successor: str = ""
     """The member for which this leader is stopping its primary (election/handover.py)."""
+    downtime_s: float | None = None
+    """For how long it has seen that clients are not served, if they are not. Reported only; no rule reads it."""
 
 
 PUBLISHED_SERVICE_FIELDS = tuple(name for name in ServiceView.__slots__ if name in MemberView.__slots__)

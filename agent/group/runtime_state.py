@@ -133,6 +133,8 @@ class GroupRuntimeState:
     endpoints: tuple[EndpointView, ...] = ()
     route_faults: Callable[[], tuple[Finding, ...]] = tuple
     """Returns the lasting problems of DNS records and proxies, which degrade the group."""
+    downtime_s: Callable[[Instant], float | None] = lambda _now: None
+    """Returns the length of the current outage, if there is one."""
     last_hook_run: LastHookRun | None = None
     preconditions: PreconditionReport | None = None
     addresses: tuple[str, ...] = ()
@@ -525,6 +527,7 @@ class GroupRuntimeState:
             diverged=self.diverged,
             successor=self.successor,
             lease_expiry=self.lease_expiry,
+            downtime_s=self.downtime_s(now),
             last_error=last_error(self.failure, service, next(iter(self.coordinator_errors.values()), "")),
             inventory=for_heartbeat(service.inventory, others),
             reads_recent_history=True,

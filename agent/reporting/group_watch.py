@@ -19,7 +19,7 @@ from agent.reporting.write_availability import (
     observe_service,
     observe_writes,
 )
-from agent.toolkit.instant import Instant
+from agent.toolkit.instant import Instant, observer_elapsed_s
 
 if TYPE_CHECKING:
     from agent.reporting.site_watch import SiteWatch
@@ -59,19 +59,29 @@ class GroupWatch:
             sites.observe(view, now)
             if not observation.accepts_writes and sites.lost_s(view, now) is not None:  # a failed link looks the same
                 observation = WriteObservation(observation.node, now, f"site {view.group.active_site} is unreachable", accepts_writes=None)
+        last_write_at = None
         if self._last_seen is not None and record is not None and observation.accepts_writes is not None:
             last_write_at = None if observation.accepts_writes else _last_renewal(self._last_seen, record, now, wall_s)
             self._last_seen = None
-            if last_write_at is not None:
-                self.writes = self.service = WriteAvailability(
-                    observation.node, last_write_at, accepts_writes=False, last_write_at=last_write_at
-                )
+        if observation.accepts_writes is False and (self.service is None or self.service.last_write_at is None):
+            last_write_at = last_write_at or _reported_outage_start(view, now)
+        if last_write_at is not None:
+            self.writes = self.service = WriteAvailability(
+                observation.node, last_write_at, accepts_writes=False, last_write_at=last_write_at
+            )
         self.writes = next_availability(self.writes, observation)
         self.service = next_availability(self.service, observe_service(view, observation, self.service, now))
         self._is_formed = self._is_formed or self.service.last_write_at is not None or _has_had_a_primary(view, record, now)
         if self._is_formed and self.on_writes is not None:
             self.on_writes(self.service, view.group.renew_s, is_paused=record is not None and record.paused)
         return self.writes
+
+    def downtime_s(self, now: Instant) -> float | None:
+        """Return the length of the current outage, or None if there is none or its start is unknown."""
+        service = self.service
+        if service is None or service.accepts_writes is not False or service.last_write_at is None:
+            return None
+        return round(observer_elapsed_s(service.last_write_at, now), 1)
 
     def sites_of(self, view: View) -> SiteWatch | None:
         if view.group.sites is None:
@@ -91,6 +101,13 @@ def _has_had_a_primary(view: View, record: LeaseRecord | None, now: Instant) -> 
     return record.epoch > 1 or (
         leader is not None and leader.state is ServiceState.PRIMARY and not is_fresh(leader, view.group.renew_s, now)
     )
+
+
+def _reported_outage_start(view: View, now: Instant) -> Instant | None:
+    """Return when the other nodes saw the outage begin. The shortest one counts, because a node may have been cut off before it."""
+    reachable = (member for member in view.members.values() if is_fresh(member, view.group.renew_s, now))
+    lengths_s = [member.downtime_s + observer_elapsed_s(member.heartbeat_at, now) for member in reachable if member.downtime_s is not None]
+    return now.after(-min(lengths_s)) if lengths_s else None
 
 
 def _last_renewal(last_seen: TimedMark, record: LeaseRecord, now: Instant, wall_s: float) -> Instant | None:

@@ -43,6 +43,7 @@ MEMBER = MemberView(
     is_stopping=True,
     is_copying=True,
     successor="pg2",
+    downtime_s=2.5,
 )
 STORED = b"""
 {"beat":1,"incarnation":"life-1","state":"standby","position":{"timeline":2,"lsn":7},"history":[{"timeline":1,"switch_lsn":3}],
@@ -64,7 +65,7 @@ STORED = b"""
 "consequence":"","remedy":"","since_wall_s":0.0,"member":"pg1","source":"precondition","is_pending":false}],
 "has_vip_link":false,"tested_for":"id","login_request":"own","client":null,"tested_wall_s":null,
 "login_answers":[{"request":"other","failures":[{"purpose":"monitor login","sentence":"rejected","is_rejected":true}]}]},
-"addresses":["192.0.2.11"],"reads_recent_history":true,"is_stopping":true,"is_copying":true,"successor":"pg2",
+"addresses":["192.0.2.11"],"reads_recent_history":true,"is_stopping":true,"is_copying":true,"successor":"pg2","downtime_s":2.5,
 "findings":[{"name":"warning","node":"","state":"failed",
 "severity":"critical","group":"","subject":"","sentence":"warning","consequence":"","remedy":"","since_wall_s":0.0,"member":"",
 "source":"server","is_pending":false}],"lease_expiry":"late"}

@@ -79,6 +79,26 @@ def test_agent_that_starts_during_the_first_outage_records_it_if_the_group_has_h
     assert recorded == expected
 
 
+@pytest.mark.parametrize(("heartbeat_age_s", "expected_s"), [(0.5, 20.5), (LONG_AGO_S, 90.5)])
+def test_agent_that_starts_during_an_outage_takes_the_shortest_downtime_that_a_reachable_node_reports(
+    heartbeat_age_s: float, expected_s: float
+) -> None:
+    view = replace(leading_view(), service=ServiceView(ServiceState.DOWN, polled_at=NOW))
+    members = {
+        "pg2": replace(view.members["pg2"], downtime_s=20.0, heartbeat_at=NOW.after(-heartbeat_age_s)),
+        "edge1": replace(view.members["edge1"], downtime_s=90.0, heartbeat_at=NOW.after(-0.5)),
+    }
+    watch = GroupWatch()
+    watch.observe(view, None, NOW, WALL_S)
+    assert watch.downtime_s(NOW) is None
+    watch.observe(replace(view, members={**view.members, **members}), None, NOW, WALL_S)
+    assert watch.downtime_s(NOW) == expected_s
+    later = NOW.after(5.0)
+    served = replace(view, held_lease=None, service=ServiceView(ServiceState.PRIMARY, polled_at=later))
+    assert watch.observe(served, None, later, WALL_S + 5.0).last_outage == (NOW.after(-expected_s), later)
+    assert watch.downtime_s(later) is None
+
+
 def test_status_includes_the_verdict_and_each_standbys_lag_in_seconds() -> None:
     watch = GroupWatch()
     view = leading_view()

@@ -319,7 +319,7 @@ class PostgresReader:
             return ServiceView(ServiceState.CRASHED, sentence="a Postgres process has crashed, and the server is in crash recovery")
         if reason is Reason.REFUSED and files.port not in (None, self._instance.port):
             mismatch = f"Postgres listens on port {files.port}, but postgres.port is {self._instance.port}. Change one of them"
-            return ServiceView(ServiceState.STARTING, sentence=mismatch, unhealthy_reason=mismatch, is_stopping=files.is_stopping)
+            return ServiceView(ServiceState.STARTING, sentence=mismatch, error=mismatch, is_stopping=files.is_stopping)
         return ServiceView(ServiceState.STARTING, sentence=sentence, is_stopping=files.is_stopping)
 
     async def _is_busy(self, timeout_s: float) -> bool:

@@ -17,6 +17,7 @@ from actions.postgres.recovery import PRIMARY_MARKER, needs_single_user_recovery
 from actions.postgres.replication import Follow
 from agent.demo.throwaway_postgres import free_port
 from agent.engines.postgres.adapter import PostgresAdapter
+from agent.group.last_error import last_error
 from tests.integration.postgres.test_crash_recovery import assert_recovers, crashed_under_load, large_transaction
 from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.servers.postgres import make_server_dir, oldest_and_newest
@@ -113,7 +114,8 @@ async def test_a_server_on_another_port_is_reported_with_both_ports(pair):
         view = await service.read(WAIT_LIMIT_S)
     finally:
         await service.close()
-    assert re.findall(r"\d+", view.unhealthy_reason) == [str(n1.server.port), str(wrong_port)]
+    assert re.findall(r"\d+", last_error(None, view, "")) == [str(n1.server.port), str(wrong_port)]
+    assert view.unhealthy_reason == "", "that would make a leader hand over"
 
 
 async def test_a_former_primary_disconnects_only_its_older_network_clients(pair):

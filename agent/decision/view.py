@@ -539,7 +539,7 @@ class MemberView:
     successor: str = ""
     """The member for which this leader is stopping its primary (election/handover.py)."""
     downtime_s: float | None = None
-    """For how long it has seen that clients are not served, if they are not. Reported only; no rule reads it."""
+    """For how long it has seen that clients are not served: zero if they are, and None if unknown. Reported only; no rule reads it."""
 
 
 PUBLISHED_SERVICE_FIELDS = tuple(name for name in ServiceView.__slots__ if name in MemberView.__slots__)

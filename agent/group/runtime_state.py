@@ -134,7 +134,7 @@ class GroupRuntimeState:
     route_faults: Callable[[], tuple[Finding, ...]] = tuple
     """Returns the lasting problems of DNS records and proxies, which degrade the group."""
     downtime_s: Callable[[Instant], float | None] = lambda _now: None
-    """Returns the length of the current outage, if there is one."""
+    """Returns the length of the current outage, as in MemberView."""
     last_hook_run: LastHookRun | None = None
     preconditions: PreconditionReport | None = None
     addresses: tuple[str, ...] = ()

@@ -77,11 +77,11 @@ class GroupWatch:
         return self.writes
 
     def downtime_s(self, now: Instant) -> float | None:
-        """Return the length of the current outage, or None if there is none or its start is unknown."""
+        """Return the length of the current outage, zero if clients are served, or None if that is unknown."""
         service = self.service
-        if service is None or service.accepts_writes is not False or service.last_write_at is None:
+        if service is None or service.accepts_writes is None or service.last_write_at is None:
             return None
-        return round(observer_elapsed_s(service.last_write_at, now), 1)
+        return 0.0 if service.accepts_writes else round(observer_elapsed_s(service.last_write_at, now), 1)
 
     def sites_of(self, view: View) -> SiteWatch | None:
         if view.group.sites is None:
@@ -104,8 +104,13 @@ def _has_had_a_primary(view: View, record: LeaseRecord | None, now: Instant) -> 
 
 
 def _reported_outage_start(view: View, now: Instant) -> Instant | None:
-    """Return when the other nodes saw the outage begin. The shortest one counts, because a node may have been cut off before it."""
-    reachable = (member for member in view.members.values() if is_fresh(member, view.group.renew_s, now))
+    """Return when the other nodes saw the outage begin, or None while one of them sees none.
+
+    The shortest outage counts, because a node may have been cut off before it.
+    """
+    reachable = [member for member in view.members.values() if is_fresh(member, view.group.renew_s, now)]
+    if any(member.downtime_s == 0 for member in reachable):
+        return None
     lengths_s = [member.downtime_s + observer_elapsed_s(member.heartbeat_at, now) for member in reachable if member.downtime_s is not None]
     return now.after(-min(lengths_s)) if lengths_s else None
 

@@ -96,7 +96,22 @@ def test_agent_that_starts_during_an_outage_takes_the_shortest_downtime_that_a_r
     later = NOW.after(5.0)
     served = replace(view, held_lease=None, service=ServiceView(ServiceState.PRIMARY, polled_at=later))
     assert watch.observe(served, None, later, WALL_S + 5.0).last_outage == (NOW.after(-expected_s), later)
-    assert watch.downtime_s(later) is None
+    assert watch.downtime_s(later) == 0.0
+
+
+def test_starting_agent_ignores_the_outage_of_a_partitioned_witness_while_another_node_sees_service() -> None:
+    served = replace(leading_view(), held_lease=None, service=ServiceView(ServiceState.PRIMARY, polled_at=NOW))
+    other_watch = GroupWatch()
+    other_watch.observe(served, None, NOW, WALL_S)
+    view = replace(leading_view(), service=ServiceView(ServiceState.DOWN, polled_at=NOW))
+    witness = replace(view.members["edge1"], downtime_s=90.0, heartbeat_at=NOW)
+    watch = GroupWatch()
+    downtimes_s = []
+    for reported_s in (other_watch.downtime_s(NOW), 1.0):
+        standby = replace(view.members["pg2"], downtime_s=reported_s, heartbeat_at=NOW)
+        watch.observe(replace(view, members={**view.members, "pg2": standby, "edge1": witness}), None, NOW, WALL_S)
+        downtimes_s.append(watch.downtime_s(NOW))
+    assert downtimes_s == [None, 1.0]
 
 
 def test_status_includes_the_verdict_and_each_standbys_lag_in_seconds() -> None:

@@ -32,3 +32,5 @@ steps:
   - {after: takeover, host: h3, shell: "true"}
 until: whole
 expect: {acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 5, all_streaming: true}
+downtime_differs:
+  shorter_in_uptime: All hosts end with a release that has no uptime command.

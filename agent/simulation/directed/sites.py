@@ -71,6 +71,7 @@ def isolate_then_lose_site(scenario: Scenario) -> Script:
     _reconnect(scenario)
     yield from _expect_primary_in(scenario, EAST)
     yield from scenario.wait_until_stable()
+    yield 1.0  # no standby is eligible until it has the commits that the restart made visible
     _set_power(scenario, EAST, on=False)
     yield from _expect_primary_in(scenario, WEST, FAILOVER_DELAY_S + 15)
 
@@ -200,7 +201,9 @@ def _with_rare_saves(seed: int) -> Plan:
 
 
 def _with_appendonly(seed: int) -> Plan:
-    return replace(with_engine(_three_site_plan(45.0, ASYNC)(seed), EngineName.REDIS), appends=True, runs_everywhere=False)
+    """Return a plan in `async`, because `sync` promotes no member while a replica is down."""
+    plan = with_engine(_three_site_plan(45.0, ASYNC)(seed), EngineName.REDIS)
+    return replace(plan, spec=replace(plan.spec, keeps_confirmed_writes=False), appends=True, runs_everywhere=False)
 
 
 ASYNC = Durability.ASYNC

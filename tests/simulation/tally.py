@@ -152,9 +152,8 @@ def format_summary(report: Mapping[str, object]) -> str:
     return "\n".join(lines)
 
 
-def read_rows(text: str | None = None) -> tuple[Row, ...]:
-    """Return the rows of the table in `text`, by default those of the measurements page."""
-    matches = ROW_PATTERN.finditer(MEASUREMENTS_PAGE.read_text(encoding="utf-8") if text is None else text)
+def read_rows() -> tuple[Row, ...]:
+    matches = ROW_PATTERN.finditer(MEASUREMENTS_PAGE.read_text(encoding="utf-8"))
     return tuple(_parse_row(match) for match in matches)
 
 
@@ -165,14 +164,12 @@ def _parse_row(match: re.Match[str]) -> Row:
 
 
 def with_row(text: str, row: Row) -> str:
-    """Return the page with `row` in place of the row of the same version, or appended to the table if there is none."""
+    """Return the page with `row` as the table's only row."""
     table = re.search(f"{BEGIN_MARKER}\n(.*?){END_MARKER}", text, re.DOTALL)
     if table is None:
         raise ValueError(f"{MEASUREMENTS_PAGE}: there is no table between {BEGIN_MARKER} and {END_MARKER}")
-    for existing in read_rows(table.group(1)):
-        if existing.version == row.version:
-            return text.replace(str(existing), str(row))
-    return text[: table.end(1)] + f"{row}\n" + text[table.end(1) :]
+    header = "".join(table.group(1).splitlines(keepends=True)[:2])
+    return text[: table.start(1)] + f"{header}{row}\n" + text[table.end(1) :]
 
 
 if __name__ == "__main__":

@@ -31,6 +31,7 @@ from actions.postgres.pgbackrest_config import Config
 from actions.postgres.process import find_leftovers, signal_server_process
 from agent.toolkit.polling import Polling
 from agent.toolkit.threads import in_thread
+from agent.toolkit.waiting import shielded
 from agent.watchdog.process import runs_as_owner
 
 log = structlog.get_logger()
@@ -161,12 +162,25 @@ async def _archiver_excluded(stanza: Stanza, config: Config, locks: list[Path]) 
     """Take the archiver's locks and kill its asynchronous run. The locks are shared, so that no repository waits for another."""
     pg_path = Path(config.options("archive-push").get("pg1-path", stanza.instance.data_dir))
     async for _ in Polling(LOCK_TIMEOUT_S, LOCK_POLL_S):
-        with contextlib.ExitStack() as stack:
-            is_locked = await in_thread(_lock_all, stack, locks, stanza.instance.data_dir)
+        async with _try_locks(locks, stanza.instance.data_dir) as is_locked:
             if not await in_thread(_kill_async_archiver, pg_path) and is_locked:
                 yield
                 return
     raise ActionError(f"another pgBackRest command is using the stanza {stanza.name}")
+
+
+@contextlib.asynccontextmanager
+async def _try_locks(paths: list[Path], data_dir: Path) -> AsyncIterator[bool]:
+    """Yield whether all locks were taken. The thread continues after a cancellation, so its locks are released only when it has ended."""
+    stack = contextlib.ExitStack()
+    locking = in_thread(_lock_all, stack, paths, data_dir)
+    try:
+        yield await shielded(locking)
+    finally:
+        if locking.done():
+            stack.close()
+        else:
+            locking.add_done_callback(lambda _: stack.close())
 
 
 def _lock_all(stack: contextlib.ExitStack, paths: list[Path], data_dir: Path) -> bool:

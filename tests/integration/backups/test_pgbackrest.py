@@ -9,6 +9,7 @@ import os
 import re
 import subprocess
 import sys
+import threading
 from dataclasses import replace
 from pathlib import Path
 
@@ -23,7 +24,7 @@ from actions.postgres.pgbackrest_config import read_config
 from actions.postgres.process import find_leftovers
 from agent.demo.throwaway_postgres import _as_os_user, chown_to_os_user
 from tests.plugins.left_out import left_out
-from tests.polling import WAIT_LIMIT_S, eventually_async
+from tests.polling import WAIT_LIMIT_S, eventually, eventually_async
 from tests.servers.pgbackrest import Repositories
 from tests.servers.postgres import PostgresServer, copy_new_cluster
 from tests.servers.postgres_member import member
@@ -181,6 +182,36 @@ async def test_archiver_waits_while_the_agent_pushes_a_wal_file_to_a_single_repo
                 assert [len(repositories.archived(name, number)) for number in (1, 2)] == [0, 1]
             await sender
             await eventually_async(lambda: not waiting_for_archive(server.data_dir), what="the archiver continues")
+            assert [len(repositories.archived(name, number)) for number in (1, 2)] == [1, 1]
+
+
+@pytest.mark.extended
+async def test_archiver_continues_after_a_sender_was_cancelled_while_it_took_the_locks(monkeypatch):
+    started, cancelled, locked = (threading.Event() for _ in range(3))
+    lock_all = archive_relay._lock_all
+
+    def lock_slowly(*args):
+        started.set()
+        cancelled.wait(WAIT_LIMIT_S)
+        eventually(lambda: lock_all(*args))
+        locked.set()
+
+    monkeypatch.setattr(archive_relay, "_lock_all", lock_slowly)
+    with Repositories(count=2) as repositories, PostgresServer() as server:
+        config = repositories.configure(server)
+        copy_new_cluster(server)
+        server.start()
+        async with member(server, "n1") as node:
+            stanza = Stanza(node.instance, "main", config)
+            await stanza.create()
+            sender = asyncio.create_task(archive_relay.send(stanza, await stanza.read_config(), 1, server.data_dir / "never sent"))
+            await eventually_async(started.is_set)
+            sender.cancel()
+            await asyncio.wait({sender})
+            cancelled.set()
+            await eventually_async(locked.is_set)
+            name = server.psql("SELECT pg_walfile_name(pg_switch_wal()) FROM pg_create_restore_point('test')")
+            await stanza.check()
             assert [len(repositories.archived(name, number)) for number in (1, 2)] == [1, 1]
 
 

@@ -4,7 +4,7 @@ The evidence is the state in global/pg_control, the status line of postmaster.pi
 
 - pg_control describes the previous run until the startup process updates it, so after a crash it shows "in production" while a sealed
   server is still starting. That state counts only if the server's lock file shows `ready`, or if the server is past its first seconds and
-  has no startup process.
+  has no startup process. A standby shows `ready` too, and may have started meanwhile, so pg_control is read again afterwards.
 - A killed server leaves postmaster.pid behind. Its status counts only if its pid is a live process of this data directory.
 - Only archive recovery (a standby) or the absence of all processes proves that no write is possible. Anything else is unknown.
 
@@ -55,7 +55,8 @@ def is_writable(data_dir: str, uid: int) -> bool | None:
         except OSError:
             return None
         return False
-    return _is_running_as_primary(data_dir, pids) if state is DbState.IN_PRODUCTION else None
+    is_primary = _is_running_as_primary(data_dir, pids) if state is DbState.IN_PRODUCTION else None
+    return is_primary and control_state(data_dir) is not DbState.IN_ARCHIVE_RECOVERY
 
 
 def require_no_hidden_postgres(data_dir: str) -> None:

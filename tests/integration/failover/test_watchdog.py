@@ -19,7 +19,7 @@ import pytest
 from agent.group.fences.watchdog_client import WatchdogClient
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import WatchdogError
-from agent.watchdog import protocol
+from agent.watchdog import evidence, protocol
 from agent.watchdog.deadline_file import DeadlineFile
 from agent.watchdog.evidence import is_writable
 from tests.plugins.left_out import left_out
@@ -174,6 +174,21 @@ async def test_manually_started_primary_is_killed_and_a_sealed_one_is_not(client
         await asyncio.to_thread(server.psql, "SELECT pg_promote()")
     await wait_for_fences(client, 3)  # for the manually promoted standby
     assert server.processes() == ()
+
+
+def test_crashed_primary_that_becomes_a_standby_during_the_inspection_is_not_writable(postgres, monkeypatch):
+    postgres.kill()
+    seal(postgres)
+    service_pids = evidence.service_pids
+
+    def scan_after_the_start(*args):
+        reap()
+        postgres.start()
+        return service_pids(*args)
+
+    monkeypatch.setattr(evidence, "service_pids", scan_after_the_start)
+    assert is_writable(str(postgres.data_dir), uid_of(postgres)) is False
+    assert postgres.psql("SELECT pg_is_in_recovery()") == "t"
 
 
 @pytest.mark.extended

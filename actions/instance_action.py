@@ -13,9 +13,10 @@ from typing import Generic, TypeVar
 
 from actions.base import ActionError, ActionTimeout, Guard
 from actions.instance import Instance
-from actions.instance_process import identify_process
+from actions.instance_process import identify_process, is_exiting
+from agent.toolkit.polling import Polling
 from agent.toolkit.threads import in_thread
-from agent.watchdog.process import is_killed_but_blocked, kill_tree
+from agent.watchdog.process import KILL_INTERVAL_S, is_killed_but_blocked, kill_tree
 from agent.watchdog.process_access import NoProcessAccess, require_access
 
 ResultT = TypeVar("ResultT")
@@ -74,16 +75,21 @@ class InstanceAction(abc.ABC, Generic[ResultT]):
         """Kill the instance and verify that no process is left. Raises ActionError if any remains after `budget_s`."""
 
         def kill_and_look() -> tuple[int, ...]:
+            polling = Polling(budget_s, KILL_INTERVAL_S)
             self._kill_processes(budget_s)
-            return self._remaining()
+            for _ in polling:  # the kill waits only for the main thread of each process
+                pids = self._remaining()
+                if self.ignores_blocked:
+                    pids = tuple(pid for pid in pids if not is_killed_but_blocked(pid) and identify_process(pid) is not None)
+                if not pids or not all(map(is_exiting, pids)):
+                    break
+            return pids
 
         try:
             remaining = await in_thread(kill_and_look)
         except NoProcessAccess:
             await asyncio.sleep(budget_s)  # as for a process that survives, because a failed fence is retried at once
             raise
-        if self.ignores_blocked:
-            remaining = tuple(pid for pid in remaining if not is_killed_but_blocked(pid) and identify_process(pid) is not None)
         if remaining:
             raise ActionError(f"processes are still running after SIGKILL: {', '.join(map(str, remaining))}")
 

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import signal
 import socket
+import sys
 import threading
 from dataclasses import replace
 from pathlib import Path
@@ -14,6 +16,7 @@ import trustme
 
 from actions.base import ActionError, ActionTooLate, Guard
 from actions.instance import Login
+from actions.instance_process import identify_process
 from actions.redis.files import UNLOADABLE_DIRECTORY, is_sealed, read_history
 from actions.redis.instance import LOOPBACK, NO_UPSTREAM
 from actions.redis.lifecycle import Fence, Seal, Start, StartAnew, Stop
@@ -24,7 +27,7 @@ from agent.configuration.redis_tls import redis_context
 from agent.configuration.sections.instances import Redis, RedisTls
 from agent.engines.redis.adapter import RedisAdapter
 from tests.guards import ignore_step
-from tests.polling import eventually, eventually_async
+from tests.polling import WAIT_LIMIT_S, eventually, eventually_async
 from tests.servers.redis_member import ON_BOTH, RedisMember
 
 pytestmark = pytest.mark.slow
@@ -409,3 +412,23 @@ async def test_former_master_disconnects_its_clients_and_keeps_replicating(redis
         assert pooled.recv(16) == b""
     assert (await service.read(60)).receiving
     await service.close()
+
+
+async def test_kill_waits_for_threads_that_outlive_the_main_thread(redis1: RedisMember) -> None:
+    """On a busy host, the threads of a killed Redis exit one by one. A real one cannot be held in that state."""
+    script = (
+        "import ctypes, pathlib, threading, time, os;"
+        "pathlib.Path('/proc/self/comm').write_text('redis-server');"
+        "threading.Thread(target=lambda: (input(), time.sleep(0.5), os._exit(0))).start();"
+        "ctypes.CDLL(None).pthread_exit(None)"
+    )
+    data_dir = redis1.instance.data_dir
+    process = await asyncio.create_subprocess_exec(sys.executable, "-c", script, cwd=data_dir, stdin=asyncio.subprocess.PIPE)
+    try:
+        await eventually_async(lambda: identify_process(process.pid) is None)
+        assert processes_of(data_dir) == (process.pid,)
+        process.stdin.write(b"\n")
+        await Stop(redis1.instance)._kill(WAIT_LIMIT_S)
+        assert processes_of(data_dir) == ()
+    finally:
+        await process.communicate()

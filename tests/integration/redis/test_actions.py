@@ -431,4 +431,4 @@ async def test_kill_waits_for_threads_that_outlive_the_main_thread(redis1: Redis
         await Stop(redis1.instance)._kill(WAIT_LIMIT_S)
         assert processes_of(data_dir) == ()
     finally:
-        await process.communicate()
+        await process.communicate(b"\n")

@@ -55,8 +55,10 @@ class GroupWatch:
             if leader is not None and is_fresh(leader, view.group.renew_s, now):  # a stale heartbeat has no reliable time for its position
                 self.lag.note(leader.position, leader.heartbeat_at)
         observation = observe_writes(view, wait, now)
+        unknown_since = None
         if (sites := self.sites_of(view)) is not None:
             sites.observe(view, now)
+            unknown_since = sites.track_wait(view, now)  # the other site may have served clients since then
             if not observation.accepts_writes and sites.lost_s(view, now) is not None:  # a failed link looks the same
                 observation = WriteObservation(observation.node, now, f"site {view.group.active_site} is unreachable", accepts_writes=None)
         last_write_at = None
@@ -73,7 +75,7 @@ class GroupWatch:
         self.service = next_availability(self.service, observe_service(view, observation, self.service, now))
         self._is_formed = self._is_formed or self.service.last_write_at is not None or _has_had_a_primary(view, record, now)
         if self._is_formed and self.on_writes is not None:
-            self.on_writes(self.service, view.group.renew_s, is_paused=record is not None and record.paused)
+            self.on_writes(self.service, view.group.renew_s, is_paused=record is not None and record.paused, unknown_since=unknown_since)
         return self.writes
 
     def downtime_s(self, now: Instant) -> float | None:

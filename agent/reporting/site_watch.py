@@ -20,6 +20,7 @@ class SiteWatch:
     def __init__(self, lag: LagWatch) -> None:
         self._lag = lag
         self._current_as_of: dict[str, Instant] = {}
+        self._waiting_since: Instant | None = None
 
     def observe(self, view: View, now: Instant) -> None:
         primary = _primary(view, now)
@@ -35,6 +36,18 @@ class SiteWatch:
                 lag_s = self._lag.lag_s(member.position, now) if member.receiving else None
             if lag_s is not None and lag_s < observer_elapsed_s(current_as_of, now):
                 self._current_as_of[site] = now.after(-lag_s)
+
+    def track_wait(self, view: View, now: Instant) -> Instant | None:
+        """Return when this site began to wait for the other one, at the moment it learns that the group has moved there. Otherwise None."""
+        since = self._waiting_since
+        if sites.is_superseded(view) or view.node not in view.group.voters:
+            self._waiting_since = None
+            return since
+        if sites.is_active(view, now):
+            self._waiting_since = None
+        elif since is None and not sites.is_standby_site_reachable(view, now):
+            self._waiting_since = now
+        return None
 
     def sites(self, view: View, now: Instant) -> tuple[SiteStatus, ...]:
         """Return the status of each site, the active one first."""

@@ -83,9 +83,14 @@ class WriteAvailability:
 
 
 class WritesListener(Protocol):
-    """Receives each result, with the interval until the next one. It must not block."""
+    """Receives each result, with the interval until the next one. It must not block.
 
-    def __call__(self, writes: WriteAvailability, interval_s: float, *, is_paused: bool = False) -> None: ...
+    `unknown_since` withdraws the earlier results from that moment on.
+    """
+
+    def __call__(
+        self, writes: WriteAvailability, interval_s: float, *, is_paused: bool = False, unknown_since: Instant | None = None
+    ) -> None: ...
 
 
 def next_availability(previous: WriteAvailability | None, observation: WriteObservation) -> WriteAvailability:

@@ -45,12 +45,11 @@ def read_downtimes(lab: Lab, start_ns: int, end_ns: int) -> Downtimes:
 def check_downtimes(reasons: DowntimeDiffers, downtimes: Downtimes) -> Iterator[str]:
     """Yield a message for each difference that the scenario does not explain."""
     for name, comparisons in downtimes.items():
-        may_be_longer = reasons.longer or (name == "uptime" and reasons.longer_in_uptime)
         may_be_shorter = reasons.shorter or (name == "uptime" and reasons.shorter_in_uptime)
         if comparisons is None and not may_be_shorter:
             yield f"downtime: no agent reports its {name}"
         for each in comparisons or ():
-            if not each.agrees and not (may_be_longer if each.reported_s > each.client_s else may_be_shorter):
+            if not each.agrees and not (reasons.longer if each.reported_s > each.client_s else may_be_shorter):
                 yield f"downtime at {each.start_s:g} s: {name} reports {each.reported_s:g} s, and the client had {each.client_s:g} s"
 
 

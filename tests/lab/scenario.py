@@ -176,7 +176,6 @@ class DowntimeDiffers(StrictModel):
     """Why the reported downtime cannot be that of this scenario's client. Each reason waives only its own part of the comparison."""
 
     longer: str = ""
-    longer_in_uptime: str = ""
     shorter: str = ""
     shorter_in_uptime: str = ""
 

@@ -54,5 +54,4 @@ expect:
     link_returned: {outage_s_max: 5, acknowledged_lost_max: 0}
     failback: {outage_s_max: 15, acknowledged_lost_max: 0}
 downtime_differs:
-  longer_in_uptime: The old site cannot know that the group has moved, and counts its wait for the other site as downtime.
   shorter_in_uptime: The standby site cannot tell a lost site from a failed link, so that time counts as not observed.

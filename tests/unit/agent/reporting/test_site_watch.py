@@ -1,22 +1,35 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import partial
+from pathlib import Path
 
 import pytest
 
+from agent.configuration.loader import parse
+from agent.coordination.health_report import UptimeQuery
 from agent.daemon.status_service import complete_status
 from agent.decision.lease import Position
-from agent.decision.view import Observation, View
+from agent.decision.view import Observation, ServiceState, ServiceView, View
+from agent.monitoring.availability.calculation import combine
+from agent.monitoring.availability.history import AvailabilityHistory
 from agent.notifications.conditions import alert_conditions
 from agent.reporting.exposition import render
 from agent.reporting.group_status import build_group_status
 from agent.reporting.group_watch import GroupWatch
 from agent.reporting.metrics import Metrics
 from agent.reporting.status import Level, SiteStatus
+from tests.polling import WAIT_LIMIT_S
 from tests.snapshots.outputs import document_of, healthy, in_two_sites, status_of, with_member, without_active_site
-from tests.unit.agent.reporting.samples import NOW, WALL_S
+from tests.unit.agent.monitoring.availability.generated import SettableClock
+from tests.unit.agent.reporting.samples import NOW, WALL_S, lease
 
 COMMAND = "quorate recover --site west --assume-down east"
+ONE_GROUP = """
+coordination: {consul: {}}
+nodes: {pg1: {address: 192.0.2.11}}
+groups: {pg-main: {engine: postgres, members: [pg1], postgres: {data_dir: /srv/pg, socket_dir: /run/pg}}}
+"""
 
 
 def west_after(watch: GroupWatch, seconds: float, written_lsn: int, received_lsn: int | None, *, streams: bool = True) -> SiteStatus:
@@ -97,3 +110,35 @@ def test_members_are_shown_as_healthy_if_only_their_sites_coordinator_is_down() 
     assert group.writes is not None
     assert (group.writes.taken, {member.healthy for member in group.members}, len(group.blocking)) == (True, {True}, 1)
     assert [(site.name, site.is_reachable, site.coordinator_up) for site in group.sites] == [("east", True, False), ("west", True, True)]
+
+
+@pytest.mark.parametrize(("has_moved", "expected_s"), [(True, (53, 247)), (False, (300, 0))])
+async def test_wait_for_the_other_site_is_downtime_unless_the_group_has_moved(tmp_path: Path, has_moved: bool, expected_s) -> None:
+    """The only primary fails while the link is down. After about 50 s, west may have been recovered. The link returns after 300 s."""
+    clock = SettableClock(WALL_S)
+    history = AvailabilityHistory("pg1", tmp_path, clock, tuple)
+    history.reconfigure(parse(ONE_GROUP, "test", {}), (), ("pg-main",))
+    watch = GroupWatch()
+    watch.on_writes = partial(history.record_writes, "pg-main")
+    began = clock.now()
+    start_ms = history.wall_ms()
+    view = replace(in_two_sites(), node="pg1", service=ServiceView(ServiceState.DOWN), members={}, observation=None, active_at=began)
+    west = replace(view.standby_site, coordination=replace(view.coordination, last_read_at=None), members={}, contact_at=None)
+    for clock.elapsed_s in range(300):
+        watch.observe(replace(view, standby_site=west), None, clock.now(), clock.wall_s())
+        if clock.elapsed_s == 200:
+            await history.save(WAIT_LIMIT_S)
+    clock.elapsed_s = 300
+    west = replace(west, coordination=replace(west.coordination, last_read_at=clock.now()))
+    if has_moved:
+        west = replace(west, lease=lease(replace(view.lease.record, holder="pg3", epoch=4)))
+    watch.observe(replace(view, standby_site=west), None, clock.now(), clock.wall_s())
+    await history.close()
+
+    history = AvailabilityHistory("pg1", tmp_path, clock, tuple)
+    history.reconfigure(parse(ONE_GROUP, "test", {}), (), ("pg-main",))
+    await history.save(WAIT_LIMIT_S)
+    query = UptimeQuery("", start_ms, history.wall_ms(), history.wall_ms())
+    (group,) = combine(query, {"pg1": await history.part(query)}, history.definitions).subjects
+    await history.close()
+    assert (group.down_s, group.unobserved_s) == expected_s

@@ -1,6 +1,7 @@
 """`make bench`: injects the same faults under quorate and under other tools, and compares the results.
 
     python -m tests.bench run [--runs 3] [--only NAME,...] [--faults NAME,...] [--side-by-side 4] [--folder DIR] [--publish]
+    python -m tests.bench run --keep-peers --publish            # only quorate, for a new release
     python -m tests.bench table [--folder DIR] [--publish]      # the saved results, without measuring
 
 Each run is saved in DIR at once, so an interrupted benchmark resumes; use a new DIR to start again. `--publish` stores a complete set of
@@ -18,14 +19,15 @@ import sys
 import time
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
+from dataclasses import replace
 from pathlib import Path
 
 from agent.toolkit.codec import dumps
 from tests.bench import machine, parts, results, table
-from tests.bench.contenders import CONTENDERS, Contender
+from tests.bench.contenders import CONTENDERS, Contender, Product
 from tests.bench.drivers import create_driver
 from tests.bench.faults import COMPARED_FAULTS, Fault
-from tests.bench.results import Run
+from tests.bench.results import Published, Run
 from tests.bench.run import print_progress, run
 from tests.bench.services import SERVICES
 from tests.install.parts import CannotObtain, cache_bin
@@ -36,6 +38,7 @@ from tests.tidy import generate
 
 PASSES = 3
 """A run that did not start, or whose sampler was late, is repeated in the next pass."""
+SHARED_SERVERS = ("Postgres", "Redis", "Traefik", "Consul")
 EX_USAGE = 64
 EX_SOFTWARE = 70
 EX_INTERRUPTED = 130
@@ -45,7 +48,8 @@ Cell = tuple[Contender, Fault]
 
 def main() -> int:
     arguments = _arguments()
-    contenders = [CONTENDERS[name] for name in arguments.only]
+    needed = [contender for contender in CONTENDERS.values() if contender.product is Product.QUORATE or not arguments.keep_peers]
+    contenders = [contender for contender in needed if contender.name in arguments.only]
     cells = [(contender, fault) for contender in contenders for fault in contender.faults if fault.value in arguments.faults]
     if arguments.command == "run":
         try:
@@ -63,17 +67,39 @@ def main() -> int:
         for service in (service for service in SERVICES if any(CONTENDERS[entry.contender].service is service for entry in runs)):
             sys.stdout.write(table.comparison(service, results.by_cell(runs)) + "\n")
     if arguments.publish:
-        cells = [(contender, fault) for contender in CONTENDERS.values() for fault in contender.faults]
+        cells = [(contender, fault) for contender in needed for fault in contender.faults]
     if incomplete := dict.fromkeys(f"{contender.name} {fault.value}" for contender, fault in _remaining(cells, arguments)):
         print_progress(f"{len(incomplete)} cells have fewer than {arguments.runs} runs, such as {', '.join(list(incomplete)[:5])}")
         if arguments.publish:
             print_progress("nothing was published")
         return 1
-    if arguments.publish:
-        results.publish(results.Published(machine.describe(), tuple(runs)))
-        generate.main()
-        print_progress("updated docs/measurements.md and its chart")
+    if not arguments.publish:
+        return 0
+    return _publish([entry for entry in runs if CONTENDERS[entry.contender] in needed], keep_peers=arguments.keep_peers)
+
+
+def _publish(runs: Sequence[Run], *, keep_peers: bool) -> int:
+    measured = Published(machine.describe(), tuple(runs))
+    try:
+        results.publish(_with_published_peers(measured) if keep_peers else measured)
+    except ValueError as error:
+        print_progress(f"nothing was published: {error}; run without --keep-peers")
+        return 1
+    generate.main()
+    print_progress("updated docs/measurements.md and its chart")
     return 0
+
+
+def _with_published_peers(measured: Published) -> Published:
+    """Add the published runs of the other tools. Raise ValueError unless they had the same kind of machine and the same servers."""
+    if (earlier := results.published()) is None:
+        raise ValueError("there are no published runs")
+    versions = {**earlier.machine.versions, **{name: measured.machine.versions[name] for name in ("quorate", *SHARED_SERVERS)}}
+    machine_now = replace(measured.machine, versions=versions)
+    if machine_now != replace(earlier.machine, versions={**earlier.machine.versions, "quorate": versions["quorate"]}):
+        raise ValueError(f"the other tools ran on {earlier.machine}, and this is {machine_now}")
+    peers = (entry for entry in earlier.runs if CONTENDERS[entry.contender].product is not Product.QUORATE)
+    return Published(machine_now, (*peers, *measured.runs))
 
 
 def _arguments() -> argparse.Namespace:
@@ -86,6 +112,7 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("--side-by-side", type=_positive, default=4, help="concurrent runs of the cells that mostly wait (default 4)")
     parser.add_argument("--folder", type=Path, default=cache_bin().parent / "bench-runs", help="where the runs are saved")
     parser.add_argument("--publish", action="store_true", help="update docs/measurements.md, if no cell lacks runs")
+    parser.add_argument("--keep-peers", action="store_true", help="measure only quorate, and keep the published runs of the other tools")
     parser.add_argument("--output", choices=("table", "json"), default="table")
     try:
         return parser.parse_args()

@@ -90,10 +90,11 @@ def comparison(results: Published) -> str:
 
 def _describe_conditions(results: Published) -> Iterator[str]:
     machine = results.machine
-    days = sorted({run.at[:10] for run in results.runs})
+    own = _period(run for run in results.runs if CONTENDERS[run.contender].product is Product.QUORATE)
+    others = _period(run for run in results.runs if CONTENDERS[run.contender].product is not Product.QUORATE)
+    measured = f"Measured {own}" if own == others else f"quorate was measured {own} and the other tools {others},"
     versions = _versions(results, machine.versions)
-    period = f"on {days[0]}" if len(days) == 1 else f"from {days[0]} to {days[-1]}"
-    yield f"Measured {period} with {machine.cores} cores, {machine.memory_gib} GiB and Linux {machine.kernel}: {versions}."
+    yield f"{measured} with {machine.cores} cores, {machine.memory_gib} GiB and Linux {machine.kernel}: {versions}."
     cpu_share = statistics.median(
         run.cpu_share for run in results.runs if run.cpu_share is not None and CONTENDERS[run.contender].runs_alone(run.fault)
     )
@@ -103,6 +104,11 @@ def _describe_conditions(results: Published) -> Iterator[str]:
         yield "The cores were overloaded, so short times include waiting for a CPU."
     if late := sum(not run.is_valid for run in results.runs):
         yield f"Runs whose sampler was late by more than {MAX_BLIND_S:g} s were repeated ({late} of {len(results.runs)})."
+
+
+def _period(runs: Iterable[Run]) -> str:
+    days = sorted({run.at[:10] for run in runs})
+    return f"on {days[0]}" if len(days) == 1 else f"from {days[0]} to {days[-1]}"
 
 
 def _settings() -> Iterator[list[str]]:

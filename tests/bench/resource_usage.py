@@ -2,7 +2,7 @@
 
 Three agents run a Postgres group on Consul. The primary's and one standby's run 50 checks (or CHECKS) every 5 s, in equal numbers of
 postgres (deep), http and tcp checks. The other standby's runs none, which shows the cost of the group alone. Afterwards it times the
-requests that Prometheus and the web UI make. It needs root, and exits with 1 if a node with up to 50 checks exceeds the memory budget.
+requests that Prometheus and the web UI make. It needs root, and exits with 1 if a node exceeds the memory budget.
 
 `--beside` runs a group of an earlier commit at the same time. `--peers` runs a group under Patroni, whose exporters are scraped once for
 each check. Every group has its own Consul server.
@@ -44,7 +44,7 @@ from tests.servers.postgres import find_bin_dir
 CHECKS = 50
 EVERY_S = 5
 BUDGET_MB = 135
-"""PSS of an agent and its check workers together, with CHECKS checks."""
+"""PSS of an agent and its check workers together."""
 REQUESTS = 15
 WARM_UP_S = 20
 MEASURE_S = 60
@@ -202,8 +202,8 @@ def main() -> int:
             return 1
     enter_namespace()
     highest_mb = asyncio.run(run(options.checks, [release.THIS_CHECKOUT, *options.beside], has_peers=options.peers))
-    sys.stdout.write(f"highest PSS: {highest_mb:.1f} MB (budget with {CHECKS} checks: {BUDGET_MB} MB)\n")
-    return int(options.checks <= CHECKS and highest_mb > BUDGET_MB)
+    sys.stdout.write(f"highest PSS: {highest_mb:.1f} MB (budget: {BUDGET_MB} MB)\n")
+    return int(highest_mb > BUDGET_MB)
 
 
 if __name__ == "__main__":

@@ -376,7 +376,7 @@ def check_expectations(scenario: Scenario, outcome: Outcome) -> list[str]:
     others = outcome.other_groups.items()
     upper_limits = (
         ("outage_s", outcome.outage_s, expect.outage_s_max),
-        ("outage_s over the coordinator's own", over_coordinator_s, expect.outage_s_over_coordinator_max),
+        ("outage_s over the coordinator's own", over_coordinator_s, expect.outage_over_coordinator_s_max),
         ("acknowledged_lost", outcome.acknowledged_lost, expect.acknowledged_lost_max),
         ("writable_overlap_s", outcome.writable_overlap_s, expect.writable_overlap_s_max),
         *((f"writable_overlap_s of {name}", other.writable_overlap_s, expect.writable_overlap_s_max) for name, other in others),

@@ -139,7 +139,7 @@ class Expect(StrictModel):
 
     outage_s_max: float | None = None
     outage_s_min: float | None = None
-    outage_s_over_coordinator_max: float | None = None
+    outage_over_coordinator_s_max: float | None = None
     acknowledged_lost_max: int | None = None
     writable_overlap_s_max: float | None = None
     writable_overlap_s_min: float | None = None

@@ -7,4 +7,4 @@ steps:
   - {at: 1s, fault: host_down, host: leader}
   - {at: 9s, after: takeover, fault: heal}
 until: 12s
-expect: {outage_s_over_coordinator_max: 3, acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 1, all_streaming: true}
+expect: {outage_over_coordinator_s_max: 3, acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 1, all_streaming: true}

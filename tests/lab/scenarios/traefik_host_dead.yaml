@@ -6,4 +6,4 @@ group: {lease: {ttl: 500ms, renew: 150ms, fence_budget: 100ms}, vip: 192.0.2.100
 steps:
   - {at: 1s, fault: host_down, host: leader}
 until: 6s
-expect: {outage_s_over_coordinator_max: 1.5, outage_s_max: 4, vip_overlap_s_max: 0, leader_changes: 1}
+expect: {outage_over_coordinator_s_max: 1.5, outage_s_max: 4, vip_overlap_s_max: 0, leader_changes: 1}

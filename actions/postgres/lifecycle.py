@@ -16,7 +16,7 @@ from pathlib import Path
 
 import psycopg
 
-from actions.base import ActionError, ActionTimeout, Guard
+from actions.base import ActionError, ActionTimeout, CancellableWait, Guard
 from actions.instance_process import POLL_S, Process, identify_process, signal_process
 from actions.ownership import create_file
 from actions.postgres import local_wal
@@ -95,7 +95,8 @@ class Start(PostgresAction[Process]):
     towards the newest timeline that it finds. If that is not one of the group's, or this member has diverged from it, the archive is left
     out.
 
-    With `on_progress`, each further WAL segment that is replayed restarts the timeout, and is reported.
+    With `on_progress`, each further WAL segment that is replayed restarts the timeout, and is reported. With `upstream`, the guard's wait
+    can be cancelled, and a server that has been launched keeps recovering.
     """
 
     _options: Mapping[str, str] = NO_TARGET
@@ -126,6 +127,7 @@ class Start(PostgresAction[Process]):
 
     async def _apply(self, guard: Guard) -> Process:
         data_dir = self.instance.data_dir
+        upstream_wait = guard.wait if self._has_upstream else CancellableWait()
         if await in_thread(current_postmaster, data_dir) is None:
             await in_thread(self._require_startable)
             if problem := await other_cluster_problem(self.instance):  # that one is not sealed, and no watchdog guards it
@@ -147,8 +149,10 @@ class Start(PostgresAction[Process]):
                 await guard.step("recover_alone")
                 await self._recover_single_user()
                 await in_thread(unlock, data_dir)
-            await self._launch()
-        await Polling(None, POLL_S).until(self._accepts_connections)
+            async with upstream_wait.scope():
+                await self._launch()
+        async with upstream_wait.scope():
+            await Polling(None, POLL_S).until(self._accepts_connections)
         if not (await read_recovery_status(self.session)).in_recovery:
             raise ActionError("cannot start Postgres read-only: it is already running and accepts writes")
         postmaster = await in_thread(current_postmaster, data_dir)

@@ -90,7 +90,24 @@ async def needs_more_wal(instance: PostgresInstance) -> bool:
     with contextlib.suppress(ActionError):
         facts = await read_offline(instance)
         is_unfinished = facts.is_in_backup or await in_thread((instance.data_dir / "backup_label").exists)
-        return is_unfinished or await _had_subtransaction_overflow(instance, facts)
+        return is_unfinished or await _lacks_wal_of_rewind(instance, facts) or await _had_subtransaction_overflow(instance, facts)
+    return False
+
+
+async def _lacks_wal_of_rewind(instance: PostgresInstance, facts: OfflineFacts) -> bool:
+    """Return whether the local WAL ends before the source's position at the end of a rewind, which is the minimum recovery point.
+
+    Postgres can report the backup as complete before that.
+    """
+    is_standby = facts.state in (ControlState.IN_ARCHIVE_RECOVERY, ControlState.SHUT_DOWN_IN_RECOVERY)
+    if not is_standby or not await in_thread(_was_rewound, instance.data_dir):
+        return False
+    return not await local_wal.reaches(instance, facts.timeline, facts.redo_lsn, facts.at_least_lsn)
+
+
+def _was_rewound(data_dir: Path) -> bool:
+    with contextlib.suppress(FileNotFoundError):
+        return b"BACKUP METHOD: pg_rewind\n" in read_bytes(data_dir / "backup_label.old")
     return False
 
 

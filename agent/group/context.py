@@ -128,8 +128,8 @@ class ExecutorContext:
     """The client for the other agents, or None if no peer key is configured."""
     remote_fence: RemoteFence | None = None
     """The method of stopping a former primary that still accepts writes, or None if none is configured."""
-    follow_wait: CancellableWait = field(default_factory=CancellableWait)
-    """The cancellable wait of the running FollowLeader command."""
+    leader_wait: CancellableWait = field(default_factory=CancellableWait)
+    """The wait of the running FollowLeader or RejoinService command for its leader."""
     refresh: Callable[[], Awaitable[None]] = _no_refresh
     """Polls the local service again. Set by the control loop."""
     refresh_reading: Callable[[], Awaitable[None]] = _no_refresh

@@ -253,6 +253,8 @@ class GroupLoop:
         was_recovering = self.decision is not None and order_rules.suspends_service_rules(self.decision.context)
         if order_rules.suspends_service_rules(decision.context) and not was_recovering:
             self.executor.cancel(StartService, RejoinService)  # they may take hours, and the recovery waits for every node
+        if view.lease.record is not None:
+            self.executor.abandon_outdated_rejoin(view.lease.record)
         self._memory = decision.memory
         self._last_decision_inputs = self._local_decision_inputs()
         self.view = view

@@ -1,8 +1,8 @@
 """Runs commands, one at a time per resource and each with a deadline, and records their outcomes in GroupRuntimeState.
 
 EXECUTORS maps each command to its executor (tests/tidy checks that it is complete). Fencing cancels whatever runs on its resource. A
-FollowLeader yields to any other command, but is never interrupted during a change: it only stops waiting for streaming to begin. A command
-that was decided in an epoch older than the highest seen is rejected.
+FollowLeader yields to any other command, but is never interrupted during a change: it only stops waiting for streaming to begin. A
+RejoinService stops waiting when its leader is replaced. A command that was decided in an epoch older than the highest seen is rejected.
 """
 
 from __future__ import annotations
@@ -16,7 +16,8 @@ import structlog
 
 from actions.base import ActionAbandoned, ActionError, CancellableWait
 from agent.decision import command as kinds
-from agent.decision.command import Command, CommandResult, FenceService, FollowLeader, RemoveVips, Resource
+from agent.decision.command import Command, CommandResult, FenceService, FollowLeader, RejoinService, RemoveVips, Resource
+from agent.decision.lease import LeaseRecord
 from agent.decision.view import InFlight
 from agent.group.commands import failsafe, lease, orders, receipts, remote_fence, routing, service, votes
 from agent.group.context import ExecutorContext
@@ -123,8 +124,8 @@ class Executor:
                 async with cancellable_wait.scope():
                     await asyncio.wait(predecessors)
             self._reject_stale(command)
-            if isinstance(command, FollowLeader):
-                self._context.follow_wait = cancellable_wait
+            if isinstance(command, FollowLeader | RejoinService):
+                self._context.leader_wait = cancellable_wait
             log.debug("command.started", command=command.stored_as)
             sentence = await EXECUTORS[type(command)](self._context, command)
             succeeded = True
@@ -156,6 +157,13 @@ class Executor:
             for entry in running:
                 if isinstance(entry.command, command_types):
                     entry.task.cancel()
+
+    def abandon_outdated_rejoin(self, record: LeaseRecord) -> None:
+        """Stop a rejoin from waiting for a leader that has been replaced. The server may need WAL that only the new one can send."""
+        for entry in self._running.get(Resource.SERVICE, ()):
+            command = entry.command
+            if isinstance(command, RejoinService) and record.epoch > command.epoch and record.holder != command.leader:
+                entry.cancellable_wait.cancel(f"stopped waiting for {command.leader} because {record.holder} has become the leader")
 
     @property
     def tasks(self) -> list[asyncio.Task[None]]:

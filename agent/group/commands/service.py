@@ -189,7 +189,7 @@ async def follow(context: ExecutorContext, command: FollowLeader) -> str:
     async with _journaled(context, command) as entry_id:
         context.runtime_state.stopped_for_epoch = None
         await _note_joined(context, command.epoch)
-        guard = replace(context.unrestricted_guard(command, entry_id), wait=context.follow_wait)
+        guard = replace(context.unrestricted_guard(command, entry_id), wait=context.leader_wait)
         try:
             await context.require_service().follow(command.leader, guard)
         except ReinitRequired:
@@ -220,7 +220,8 @@ async def rejoin(context: ExecutorContext, command: RejoinService) -> str:
             await _note_joined(context, command.epoch)
         service = context.require_service()
         kept_path = await service.keep_files() if command.keeps_files and isinstance(service, SupportsKeepingFiles) else None
-        await service.rejoin(command.leader, command.mode, context.unrestricted_guard(command, entry_id))
+        guard = replace(context.unrestricted_guard(command, entry_id), wait=context.leader_wait)
+        await service.rejoin(command.leader, command.mode, guard)
         await _note_joined(context, command.epoch)  # only now, so that a diverged member stays held if its rebuild fails
         context.runtime_state.is_stranded = False
         if command.mode is not RejoinMode.REWIND and context.runtime_state.own_timelines:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import importlib
+import io
 import os
 import sys
 from collections.abc import Callable
@@ -28,6 +29,7 @@ def run(argv: list[str], on_started: Callable[[], None] = lambda: None) -> int:
 
     `quorate agent` calls `on_started` once everything is loaded and running.
     """
+    _accept_any_text()
     try:
         code = _app(_commands_for(argv))(argv, prog_name="quorate", standalone_mode=False, obj=on_started)
         sys.stdout.flush()
@@ -41,6 +43,13 @@ def run(argv: list[str], on_started: Callable[[], None] = lambda: None) -> int:
     except QuorateError as error:
         return report_error(error)
     return code if isinstance(code, int) else EXIT_OK
+
+
+def _accept_any_text() -> None:
+    """In a locale other than UTF-8, replace the characters that a terminal lacks. Pipes and files get UTF-8, so they lose none."""
+    if not isinstance(sys.stdout, io.TextIOWrapper) or sys.stdout.encoding == "utf-8":
+        return
+    sys.stdout.reconfigure(encoding=None if sys.stdout.isatty() else "utf-8", errors="replace")
 
 
 def _discard_output() -> None:

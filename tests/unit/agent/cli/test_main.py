@@ -143,6 +143,20 @@ def test_real_process_exits_0_on_success_64_on_bad_usage_and_78_on_bad_config(tm
     assert code("check", "--config", str(tmp_path / "nowhere.yaml")) == 78
 
 
+@pytest.mark.extended
+@pytest.mark.parametrize(("is_terminal", "expected"), [(False, "café € full".encode()), (True, b"caf\xe9 ? full")])
+def test_text_that_the_locale_cannot_encode_is_printed_and_keeps_the_exit_code(tmp_path: Path, is_terminal: bool, expected: bytes) -> None:
+    (tmp_path / "message").write_text("café € full", encoding="utf-8")
+    (tmp_path / "quorate.yaml").write_text(f"checks: {{disk: {{type: exec, command: [sh, -c, 'cat \"{tmp_path}/message\"; exit 2']}}}}")
+    command = [sys.executable, "-m", "agent", "check", "--config", str(tmp_path / "quorate.yaml"), "--output", "nagios"]
+    read_fd, write_fd = os.openpty() if is_terminal else os.pipe()
+    with os.fdopen(read_fd, "rb") as reader, os.fdopen(write_fd, "wb") as writer:
+        environment = os.environ | {"PYTHONIOENCODING": "iso-8859-1"}
+        process = subprocess.run(command, stdout=writer, stderr=subprocess.PIPE, env=environment, timeout=240, check=False)
+        assert (process.returncode, process.stderr) == (2, b"")
+        assert expected in reader.read1()
+
+
 UNFLUSHED = "import sys; from agent.cli import main; main._app = lambda _: lambda *_, **__: print('x'); sys.exit(main.run([]))"
 
 

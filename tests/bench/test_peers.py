@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.bench import results
-from tests.bench.contenders import CONTENDERS, Product
+from tests.bench.contenders import CONTENDERS
 from tests.bench.parts import parts_of
 from tests.lab.network import ROOT, unsupported_reason
 from tests.plugins.left_out import left_out, require_part
@@ -21,7 +21,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
 
 def test_quick_benchmark_includes_every_failover_tool() -> None:
-    assert {CONTENDERS[name].product for name in QUICK_CONTENDERS} == set(Product)
+    assert {CONTENDERS[name].product for name in QUICK_CONTENDERS} == {contender.product for contender in CONTENDERS.values()}
 
 
 @pytest.mark.timeout(RUN_TIMEOUT_S + 20)

@@ -1,7 +1,7 @@
 """Renders a scrape with prometheus_client: the gauges of the status document, the checks' measurements and the recorded metrics.
 
 Gauges from the document cannot go stale: a removed check or group is absent from the next scrape. No I/O is done, but the 20,000 series of
-500 checks take a third of a second, so `render` belongs in a thread.
+500 checks take more than half a second, so `render` belongs in a thread.
 """
 
 from __future__ import annotations

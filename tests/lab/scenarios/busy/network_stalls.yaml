@@ -26,3 +26,5 @@ steps:
   - {wait: 7s, after: whole, host: h1, shell: prints 1 status epoch}
 until: whole
 expect: {leader_changes: 0, acknowledged_lost_max: 0, writable_overlap_s_max: 0}
+downtime_differs:
+  shorter: A stall of up to 3 s can end before a probe times out, and is then not recorded.

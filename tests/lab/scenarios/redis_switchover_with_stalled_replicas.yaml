@@ -9,7 +9,10 @@ steps:
     shell: |
       nft add table inet stall
       nft add chain inet stall output '{ type filter hook output priority 0; }'
-      nft add rule inet stall output ip daddr '{ 192.0.2.12, 192.0.2.13 }' tcp sport 6379 drop
+      # Only the replication connections stall. If the voters' probes failed too, they would count the primary as down.
+      redis CLIENT LIST TYPE replica | sed -En 's/.* addr=([0-9.]+):([0-9]+) .*/\1 \2/p' | while read -r address port; do
+        nft add rule inet stall output ip daddr "$address" tcp sport 6379 tcp dport "$port" drop
+      done
       refused quorate switchover main --yes
       nft delete table inet stall
   - {after: whole, host: h1, shell: "eventually replicas_have_all; quorate switchover main --yes"}

@@ -9,7 +9,7 @@ steps:
     shell: |
       nft add table inet stall
       nft add chain inet stall output '{ type filter hook output priority 0; }'
-      # Only the replication connections stall. If the voters' probes failed too, they would count the primary as down.
+      # Only the replication connections stall. If the voters' probes failed too, they could count the primary as down.
       redis CLIENT LIST TYPE replica | sed -En 's/.* addr=([0-9.]+):([0-9]+) .*/\1 \2/p' | while read -r address port; do
         nft add rule inet stall output ip daddr "$address" tcp sport 6379 tcp dport "$port" drop
       done

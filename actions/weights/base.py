@@ -52,7 +52,7 @@ class ProxyState:
 
 @dataclass(frozen=True, slots=True)
 class Counters:
-    """The counters of one side, as in `agent.policies.canary.Counts`. They start again from 0 when the proxy is restarted."""
+    """The counters of one side, as in `agent.policies.canary.Counts`. They may start again from 0 when the proxy is restarted."""
 
     requests: int = 0
     errors: int = 0

@@ -13,6 +13,7 @@ import contextlib
 import csv
 import math
 from collections.abc import Iterator, Mapping
+from dataclasses import astuple
 from typing import Annotated, ClassVar
 
 from pydantic import BaseModel, Field
@@ -22,15 +23,13 @@ from actions.proxies.common import request_deadline
 from actions.proxies.haproxy import Server, label_of, read_servers, send_commands
 from actions.proxies.options import Identifier, Socket
 from actions.weights.base import Counters, ProxyState, Reading, WeightedProxy, WeightOptions, Weights, percentages, server_weights
+from actions.weights.haproxy_counters import COLUMNS, ServerTally
 from agent.toolkit.text import clean
 
 MAX_WEIGHT = 256
 _SET_TO_MAINT = 0x01
 _SET_TO_DRAIN = 0x08
 _OUT_OF_SERVICE = ("DOWN", "MAINT", "DRAIN", "NOLB")
-_ANSWERED = ("hrsp_1xx", "hrsp_2xx", "hrsp_3xx", "hrsp_4xx", "hrsp_5xx", "hrsp_other")
-_UNANSWERED = ("econ", "eresp", "cli_abrt", "wredis")
-"""A dead or hanging server has no 5xx response. `wredis` counts the requests that were sent to another server instead."""
 
 
 class HAProxyWeightOptions(WeightOptions):
@@ -56,6 +55,10 @@ class HAProxyWeights(WeightedProxy[HAProxyWeightOptions]):
     kind: ClassVar[str] = "haproxy"
     options_model: ClassVar[type[BaseModel]] = HAProxyWeightOptions
     description: ClassVar[str] = "the server weights of an HAProxy backend, through the runtime socket"
+
+    def __init__(self, options: HAProxyWeightOptions) -> None:
+        super().__init__(options)
+        self._tallies = {name: ServerTally() for names in options.servers.values() for name in names}
 
     async def read(self) -> ProxyState:
         options = self._options
@@ -95,7 +98,9 @@ class HAProxyWeights(WeightedProxy[HAProxyWeightOptions]):
         rows = await self._statistics()
         if any(row.get("mode") != "http" for row in rows.values()):
             raise ActionError(f"the HAProxy backend {options.backend} has no HTTP counters. Use `mode http`, or set `counts`")
-        sides = {side: _counters([rows[name] for name in names if name in rows]) for side, names in options.servers.items()}
+        for name in self._tallies.keys() & rows.keys():
+            self._tallies[name] = self._tallies[name].advanced_to({column: _total([rows[name]], column) for column in COLUMNS})
+        sides = {side: _sum([self._tallies[name].totals for name in names]) for side, names in options.servers.items()}
         return Reading(sides, ("gRPC statuses, which HAProxy does not count; `counts` can query Prometheus",))
 
     async def _statistics(self) -> Mapping[str, dict[str, str]]:
@@ -177,10 +182,5 @@ def _total(rows: list[dict[str, str]], *columns: str) -> int:
         raise ActionError(f"HAProxy did not return the counters {', '.join(columns)}") from None
 
 
-def _counters(rows: list[dict[str, str]]) -> Counters:
-    """Sum the servers' counters. An aborted response (`srv_abrt`) is subtracted, because it counts with its status and in `eresp`."""
-    return Counters(
-        requests=_total(rows, *_ANSWERED, *_UNANSWERED) - _total(rows, "srv_abrt"),
-        errors=_total(rows, "hrsp_5xx", *_UNANSWERED),
-        client_errors=_total(rows, "hrsp_4xx"),
-    )
+def _sum(totals: list[Counters]) -> Counters:
+    return Counters(*map(sum, zip(*map(astuple, totals), strict=True)))

@@ -28,7 +28,8 @@ ROUTER = {"rule": "PathPrefix(`/`)", "service": "shop", "entryPoints": ["web"]}
 class Side:
     """Answers with its name. /health is for quorate's checks, /ready for the proxy's, and /ws is a WebSocket.
 
-    `fault` is an HTTP status, "grpc", "breaks", "hangs" or "slow", and affects every `every`-th of the other requests.
+    `fault` is an HTTP status, "grpc", "hangs", "slow", "drops" (the connection, before the header), "breaks" or "stalls" (both within
+    the body). It affects every `every`-th of the other requests.
     """
 
     def __init__(self, name):
@@ -62,17 +63,21 @@ class Side:
             if request.path == "/long" or fault in ("hangs", "slow"):
                 with contextlib.suppress(TimeoutError):
                     await asyncio.wait_for(self.release.wait(), 0.4 if fault == "slow" else 600)
-            if fault == "breaks":
-                return await self._send_truncated(request)
+            if fault == "drops":
+                request.transport.close()
+            if fault in ("breaks", "stalls"):
+                return await self._send_truncated(request, stalls=fault == "stalls")
             headers = {"Grpc-Status": "13"} if fault == "grpc" else {}
             return web.Response(status=int(fault) if fault.isdigit() else 200, text=self.name, headers=headers)
         finally:
             self.open -= 1
 
-    async def _send_truncated(self, request):
+    async def _send_truncated(self, request, *, stalls):
         response = web.StreamResponse(headers={"Content-Length": "100000"})
         await response.prepare(request)
         await response.write(b"x" * 20000)
+        if stalls:
+            await self.release.wait()
         request.transport.close()
         return response
 
@@ -129,6 +134,7 @@ class WeightedHAProxy(HAProxyServer):
         self.backend += "  cookie side insert indirect\n" * is_sticky
         self.backend += "  option httpchk GET /ready\n  timeout check 20s\n  default-server check inter 500ms\n" * has_own_check
         self.backend += "  timeout server 8s\n  http-request set-timeout server 1h if { path /long }\n"
+        self.backend += "  http-request set-timeout server 200ms if { path /impatient }\n"
         self.backend += "".join(f"  server {name} 127.0.0.1:{port} cookie {name}\n" for name, port in self.servers.items())
         self.servers = {}
         self.mode = "http"

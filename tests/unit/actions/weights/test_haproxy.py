@@ -84,6 +84,21 @@ async def test_failures_without_a_5xx_are_counted(haproxy, sides, fault, errors,
     assert (await proxy.counters(None)).sides["green"] == Counters(10, errors, client_errors=client_errors)
 
 
+@pytest.mark.parametrize(("fault", "path"), [("drops", ""), ("hangs", "impatient"), ("stalls", "impatient")])
+async def test_each_failed_request_is_counted_once(haproxy, sides, fault, path):
+    proxy = weights_of(haproxy)
+    await proxy.update({"blue": 0, "green": 100})
+    sides["green"].fault = fault
+    for count in (5, 10):
+        await asyncio.gather(*(answers(f"{haproxy.clients}/{path}", 1) for _ in range(5)))
+        await eventually_async(lambda: is_idle(proxy))
+        assert (await proxy.counters(None)).sides["green"] == Counters(count, count)
+
+
+async def is_idle(proxy):
+    return not any((await proxy.read()).open_requests.values())
+
+
 async def test_haproxy_misconfiguration_is_reported_with_its_cause(haproxy):
     assert (await weights_of(haproxy, servers={"blue": ["b1"], "green": ["g7"]}).read()).missing.keys() == {"green"}
     with pytest.raises(ActionError, match="did not return the state of backend shop"):

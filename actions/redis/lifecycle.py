@@ -33,6 +33,7 @@ from agent.toolkit.threads import in_thread
 KILL_BUDGET_S = 5.0
 _LOG_PREFIX = re.compile(r"^\d+:\w \d+ \w+ \d+ [\d:.]+ [-.*#] ")
 """The prefix of each line in the Redis log."""
+_QUOTED_LINE = ">>> "
 
 
 class StartFailed(ActionError):
@@ -124,7 +125,7 @@ def _launch(instance: RedisInstance) -> None:
 
 
 def _last_log_message(instance: RedisInstance) -> str:
-    """Return the last line of the log file in redis.conf or of the startup output, whichever was written later."""
+    """Return the last message of the log file in redis.conf or of the startup output, whichever was written later."""
     configured_log = files.setting(instance.config_file, "logfile")
     return _last_line(max(instance.log_file, instance.data_dir / configured_log if configured_log else instance.log_file, key=_modified_ns))
 
@@ -137,7 +138,11 @@ def _modified_ns(log: Path) -> int:
 
 
 def _last_line(path: Path) -> str:
-    return _LOG_PREFIX.sub("", (last_lines(path) or ["nothing was logged"])[-1])
+    """Return the last message, preceded by the line of the configuration that Redis quotes before it, if any."""
+    *earlier, last = (_LOG_PREFIX.sub("", line) for line in last_lines(path) or ["nothing was logged"])
+    if earlier and earlier[-1].startswith(_QUOTED_LINE):
+        return f"{earlier[-1].removeprefix(_QUOTED_LINE)}: {last}"
+    return last
 
 
 # ------------------------------------------------------------------ stopping

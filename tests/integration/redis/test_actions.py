@@ -354,7 +354,7 @@ async def test_replica_is_killed_if_its_stop_times_out(redis1: RedisMember) -> N
 async def test_invalid_configuration_file_is_reported(redis1: RedisMember) -> None:
     with redis1.instance.config_file.open("a") as file:
         file.write("no-such-setting 1\n")
-    with pytest.raises(ActionError, match=r"failed to start: .*[Bb]ad directive"):
+    with pytest.raises(ActionError, match=r"failed to start: 'no-such-setting 1': (Bad directive|Module Configuration detected)"):
         await Start(redis1.instance).apply(redis1.guard)
 
 

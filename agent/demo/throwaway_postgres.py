@@ -7,7 +7,6 @@ another server's port.
 
 from __future__ import annotations
 
-import atexit
 import contextlib
 import ctypes
 import functools
@@ -27,6 +26,7 @@ from typing import Any
 from actions.instance_process import all_pids, is_exiting
 from actions.ownership import set_path_owner
 from actions.postgres.passwords import scram_verifier
+from agent.demo.program_directory import SHARED_DIRECTORIES, make_program_directory
 from agent.toolkit.errors import QuorateError
 from agent.toolkit.polling import Polling
 from agent.toolkit.system.capabilities import CAP_CHOWN, CAP_DAC_OVERRIDE, is_effective
@@ -35,7 +35,6 @@ from agent.watchdog.process_access import NoProcessAccess, inspect, require_acce
 
 OS_USER: str | None = "nobody" if os.geteuid() == 0 else None
 """The system user that runs Postgres, or None for the current user."""
-SHARED_DIRECTORIES = ("/tmp", "/var/tmp")  # noqa: S108 - unlike TMPDIR, every user can reach them
 
 PASSWORDS: Mapping[str, str] = {
     "quorate": "quorate-pw",
@@ -165,14 +164,10 @@ def _require_user_name() -> None:
 
 def _readable_copy(bin_dir: Path) -> Path:
     """Copy the tree that `bin_dir` is in, and the libraries that a wheel keeps beside its package."""
-    parent = next((path for path in SHARED_DIRECTORIES if os.access(path, os.W_OK) and not os.statvfs(path).f_flag & os.ST_NOEXEC), None)
-    if parent is None:
-        raise PostgresFailed(
-            f"cannot run {bin_dir / 'postgres'}, nor a copy in {' or '.join(SHARED_DIRECTORIES)}. Install it for all users"
-        )
-    target = Path(tempfile.mkdtemp(prefix="q-pgbin-", dir=parent))
-    atexit.register(shutil.rmtree, target, ignore_errors=True)
-    target.chmod(0o755)
+    target = make_program_directory("q-pgbin-", SHARED_DIRECTORIES)
+    if target is None:
+        directories = " or ".join(map(str, SHARED_DIRECTORIES))
+        raise PostgresFailed(f"cannot run {bin_dir / 'postgres'}, nor a copy in {directories}. Install it for all users")
     install = bin_dir.parent
     shutil.copytree(install, target / "package" / install.name, symlinks=True)
     libraries = install.parent.parent / f"{install.parent.name}.libs"

@@ -6,19 +6,18 @@ location, so they need no wrapper or environment variable, and the tree can be c
 
 from __future__ import annotations
 
-import atexit
 import fcntl
 import functools
 import os
+import re
 import shutil
 import stat
 import subprocess
-import tempfile
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.install.parts import CannotObtain, cache_bin, link_into_cache, run, scratch_directory
+from tests.install.parts import CannotObtain, cache_bin, link_into_cache, program_directory, run, scratch_directory
 
 QUIET = {"DEBIAN_FRONTEND": "noninteractive"}
 SPARE_PACKAGES = "srv/packages"
@@ -38,6 +37,15 @@ def tree_of(package: str) -> Path:
 def find_file(package: str, pattern: str) -> Path | None:
     """Return the first file matching `pattern`, a glob relative to `/`, on the system or else in the unpacked package, or None."""
     return next((path for root in (Path("/"), tree_of(package)) for path in sorted(root.glob(pattern))), None)
+
+
+def dependencies(package: str) -> list[str] | None:
+    """Return the names of the packages on which `package` depends, or None if this machine's sources do not have it."""
+    with _apt() as apt:
+        lines = run("apt-cache", *apt[1:], "pkgnames", package).splitlines()
+        if package not in lines:
+            return None
+        return re.findall(r"Depends: (\S+)", run("apt-cache", *apt[1:], "depends", package))
 
 
 def unpack(packages: Sequence[str], programs: Sequence[str] = (), *, on_path: bool = True) -> None:
@@ -77,9 +85,7 @@ def for_all_users(path: Path) -> Path:
     real = path.resolve()
     if os.geteuid() != 0 or not real.is_relative_to(trees) or all(directory.stat().st_mode & stat.S_IXOTH for directory in real.parents):
         return path
-    copy = Path(tempfile.mkdtemp(prefix="q-debian-", dir="/tmp"))
-    atexit.register(shutil.rmtree, copy, ignore_errors=True)
-    copy.chmod(0o755)
+    copy = program_directory()
     relative_path = real.relative_to(trees)
     hard_links = ("--link",) if copy.stat().st_dev == real.stat().st_dev else ()
     try:
@@ -114,7 +120,13 @@ def _apt(sources: str = "") -> Iterator[tuple[str, ...]]:
         if sources:
             (state / "sources.list").write_text(sources, encoding="utf-8")
             options |= {"Dir::Etc::SourceList": state / "sources.list", "Dir::Etc::SourceParts": "/dev/null"}
-        apt = ("apt-get", "-q", "-y", f"--config-file={state}/apt.conf", *(f"-o{name}={value}" for name, value in options.items()))
+        apt = (
+            "apt-get",
+            "-q",
+            "-oAPT::Get::Assume-Yes=true",
+            f"--config-file={state}/apt.conf",
+            *(f"-o{name}={value}" for name, value in options.items()),
+        )
         _update(apt)
         yield apt
 
@@ -158,12 +170,15 @@ def _set_library_path(apt: Sequence[str], tree: Path, programs: set[Path]) -> No
     if not patchelf.exists():
         patchelf.parents[3].mkdir(exist_ok=True)
         _extract(apt, ("patchelf",), tree_of("patchelf"))
+    for library in (path for directory in libraries for path in directory.glob("lib*.so.*") if not path.is_symlink()):
+        if own_path := run(str(patchelf), "--print-rpath", str(library)).strip():  # as a RUNPATH, it would hide the program's RPATH
+            run(str(patchelf), "--force-rpath", "--set-rpath", own_path, str(library))
     for program in programs:
         search_path = ":".join(f"$ORIGIN/{os.path.relpath(directory, program.parent)}" for directory in libraries)
         run(str(patchelf), "--force-rpath", "--set-rpath", search_path, str(program))
 
 
-def _mirrors() -> list[str]:
+def host_mirrors() -> list[str]:
     """Return the mirrors from which this machine gets its own release."""
     host_release = run("sh", "-c", '. /etc/os-release; echo "$VERSION_CODENAME"').strip()
     with _apt() as apt:
@@ -173,7 +188,7 @@ def _mirrors() -> list[str]:
 
 def make_tree(target: Path, release: str, *packages: str) -> None:
     """Install a Debian release in a directory, from this machine's mirror, with these packages and without package lists."""
-    mirrors = _mirrors()
+    mirrors = host_mirrors()
     partial = target.with_name(f".{target.name}.{os.getpid()}")
     try:
         package_options = ("--variant=minbase", f"--include={','.join(packages)}")
@@ -195,7 +210,7 @@ def extend_tree(tree: Path, target: Path, *packages: str, releases: Sequence[str
     They come from `releases`, or else from this machine's sources. The files of the `spare` packages are stored in SPARE_PACKAGES.
     """
     keyring = tree / "usr/share/keyrings/debian-archive-keyring.gpg"
-    sources = "".join(f"deb [signed-by={keyring}] {_mirrors()[0]} {release} main\n" for release in releases)
+    sources = "".join(f"deb [signed-by={keyring}] {host_mirrors()[0]} {release} main\n" for release in releases)
     partial = target.with_name(f".{target.name}.{os.getpid()}")
     try:
         run("cp", "-a", str(tree), str(partial))

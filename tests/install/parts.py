@@ -14,6 +14,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+from agent.demo.program_directory import SHARED_DIRECTORIES, make_program_directory
+
 LogFunction = Callable[[str], None]
 SBIN = "/usr/sbin:/sbin"
 
@@ -66,6 +68,14 @@ def scratch_directory() -> Iterator[Path]:
     cache_bin().parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(prefix=".scratch-", dir=cache_bin().parent) as name:
         yield Path(name)
+
+
+def program_directory() -> Path:
+    """Return a new directory in which programs can run, even if /tmp is mounted `noexec`. It is removed at exit."""
+    cache_bin().parent.mkdir(parents=True, exist_ok=True)
+    directory = make_program_directory("q-programs-", (*SHARED_DIRECTORIES, cache_bin().parent))
+    assert directory is not None, f"{cache_bin().parent} is mounted noexec; set XDG_CACHE_HOME to a directory that is not"
+    return directory
 
 
 def find_program(name: str, version: str | None = None, version_args: tuple[str, ...] = ("version",)) -> Path | None:

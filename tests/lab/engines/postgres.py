@@ -45,7 +45,7 @@ class PostgresLab:
     leader_source = LeaderSource.LEASE
 
     def missing_requirement(self) -> tuple[str, str] | None:
-        part = needs.PARTS["Postgres 15"]
+        part = needs.PARTS["Postgres"]
         return None if part.find() is not None or find_bin_dir() is not None else (part.left_out, part.hint)
 
     def prepare(self, host: LabHost, settings: Mapping[str, str | int]) -> None:

@@ -40,3 +40,4 @@ jobs:
           init-shell: none
       - run: git config --global safe.directory '*'  # the checkout belongs to the runner's user
       - run: .ci/run
+      - run: make test ARGS=--forbid-skips  # .ci/run has tried it only on Debian 13's Python

@@ -17,7 +17,9 @@ from hypothesis import HealthCheck, settings
 from structlog.dev import ConsoleRenderer, plain_traceback
 
 from agent.toolkit.security import masking
+from tests.features import require_ipv6_loopback, require_root
 from tests.install import needs
+from tests.install.parts import program_directory
 from tests.servers.docker import DockerServer
 from tests.servers.postgres import PostgresServer, copy_new_cluster, find_bin_dir
 
@@ -80,6 +82,20 @@ def no_known_secrets() -> None:
     masking.forget_all()
 
 
+@pytest.fixture(params=["127.0.0.1", pytest.param("::1", marks=pytest.mark.smoke)])
+def loopback_address(request: pytest.FixtureRequest) -> str:
+    """Each loopback address of this machine."""
+    if request.param == "::1":
+        require_ipv6_loopback()
+    return request.param
+
+
+@pytest.fixture
+def program_dir() -> Path:
+    """Like `tmp_path`, for a test that creates a program. /tmp may be mounted `noexec`."""
+    return program_directory()
+
+
 @pytest.fixture(scope="session")
 def postgres_bin() -> Path:
     """The directory of the Postgres programs. On a machine without Postgres, the test is reported as left out."""
@@ -110,11 +126,10 @@ def postgres(make_postgres: Callable[[], PostgresServer]) -> PostgresServer:
 @pytest.fixture(scope="session")
 def docker() -> Iterator[DockerServer]:
     """A Docker Engine that all tests of this worker share. Each test creates its own containers."""
-    from tests.plugins.left_out import left_out, require_part  # noqa: PLC0415 (a plugin must not be imported before pytest loads it)
+    from tests.plugins.left_out import require_part  # noqa: PLC0415 (a plugin must not be imported before pytest loads it)
 
     daemon = require_part("Docker")
-    if os.geteuid() != 0:
-        left_out("no root: a Docker Engine of the tests' own", "run the tests as root")
+    require_root()
     with DockerServer(daemon) as server:
         server.start()
         yield server

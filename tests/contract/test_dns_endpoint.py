@@ -25,7 +25,7 @@ HARNESSES: DnsHarnesses = {
     for provider in known_kinds(Package.DNS)
     for name, harness in import_module(f"tests.unit.actions.dns.test_{provider}").HARNESSES.items()
 }
-MARKS = {"cloudflare": [], "rfc2136": [pytest.mark.slow]}
+MARKS = {"cloudflare": [], "rfc2136": [pytest.mark.slow, pytest.mark.smoke]}
 FIRST, SECOND, THIRD = (Leader("pg-main", 9_999_999_996 + n, f"pg{n}", f"192.0.2.{n + 10}", 5432) for n in (1, 2, 3))
 """A recovery sets the epoch to a Unix time, so it may have ten digits."""
 

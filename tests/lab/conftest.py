@@ -6,16 +6,14 @@ from pathlib import Path
 
 import pytest
 
+from tests.features import require_hosts
 from tests.install.needs import DEBIAN_PYTHONS
 from tests.lab.installation.debian.package import build_package
-from tests.lab.network import unsupported_reason
-from tests.plugins.left_out import left_out
 
 
 @pytest.fixture(scope="session")
 def namespaces() -> None:
-    if (reason := unsupported_reason()) is not None:
-        left_out(reason, "run as root")
+    require_hosts()
 
 
 @pytest.fixture(scope="session")

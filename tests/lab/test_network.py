@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.lab.network import DIRECTORY_PREFIX, Host, LabFailed, Network, unsupported_reason
-from tests.plugins.left_out import left_out
+from tests.features import require_hosts
+from tests.lab.network import DIRECTORY_PREFIX, Host, LabFailed, Network
 from tests.polling import WAIT_LIMIT_S, eventually
 
 pytestmark = pytest.mark.extended
@@ -53,8 +53,7 @@ for line in sys.stdin:
 
 @pytest.fixture
 def network() -> Iterator[Network]:
-    if reason := unsupported_reason():
-        left_out(reason, "run as root on Linux with iproute2 and nftables")
+    require_hosts()
     with Network() as network:
         for number, name in enumerate(("h1", "h2", "h3"), start=11):
             network.add(name, number)
@@ -320,8 +319,7 @@ with socket.create_connection((sys.argv[1], {PORT}), timeout={WAIT_LIMIT_S}) as 
 
 
 def test_links_between_sites_add_latency_and_cutting_one_does_not_affect_the_others() -> None:
-    if reason := unsupported_reason():
-        left_out(reason, "run as root on Linux with iproute2 and nftables")
+    require_hosts()
     with Network() as network:
         network.add_sites({("east", "west"): 0.08, ("east", "north"): 0.03, ("west", "north"): 0.05})
         east, west, north = (network.add(site, number, site) for number, site in enumerate(("east", "west", "north"), start=11))

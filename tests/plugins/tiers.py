@@ -61,7 +61,8 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
         return None
     text = collection_path.read_text(encoding="utf-8")
     is_extended = re.search(r"^pytestmark.*mark\.extended", text, re.MULTILINE) is not None
-    return (config.option.default and is_extended) or (config.option.smoke and "mark.smoke" not in text) or None
+    has_smoke_tests = "mark.smoke" in text or "loopback_address" in text  # that fixture marks its IPv6 case
+    return (config.option.default and is_extended) or (config.option.smoke and not has_smoke_tests) or None
 
 
 @pytest.hookimpl(trylast=True)

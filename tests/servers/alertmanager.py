@@ -13,7 +13,7 @@ from http.client import HTTPConnection
 from pathlib import Path
 
 from agent.demo.throwaway_postgres import free_port
-from tests.polling import WAIT_LIMIT_S, eventually
+from tests.polling import WAIT_LIMIT_S
 from tests.servers.one_process import OneProcess
 
 OK = 200
@@ -45,7 +45,7 @@ class Alertmanager(OneProcess):
         """Start Alertmanager with this configuration file, and wait until it is ready."""
         listen = f"--web.listen-address=127.0.0.1:{self.port}"
         self.run(self._binary, f"--config.file={config}", f"--storage.path={self.directory}/data", listen, "--cluster.listen-address=")
-        eventually(self._is_ready, what=f"Alertmanager answers; see {self.log_file}")
+        self.wait_for_startup(self._is_ready)
 
     def _is_ready(self) -> bool:
         try:

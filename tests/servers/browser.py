@@ -15,9 +15,9 @@ from types import TracebackType
 from typing import Any, Self
 
 from agent.demo.throwaway_postgres import free_port
-from tests.polling import eventually, eventually_async
+from tests.polling import eventually_async
+from tests.servers.one_process import wait_for_startup
 
-READY_TIMEOUT_S = 60.0
 RESPONSE_TIMEOUT_S = 60.0
 SHOWN_S = 30.0
 ARGUMENTS = (
@@ -64,7 +64,7 @@ class Browser:
             except OSError:  # chromedriver is not listening yet
                 return ""
 
-        return eventually(opened, READY_TIMEOUT_S, f"chromedriver opens a window; see {self._directory / 'log'}")
+        return wait_for_startup(opened, self._driver, self._directory / "log")
 
     def _command(self, method: str, path: str, body: object = None) -> Any:
         return self._send(method, f"/session/{self._session}{path}", body)

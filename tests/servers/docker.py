@@ -13,7 +13,6 @@ import subprocess
 import tarfile
 from pathlib import Path
 
-from tests.polling import eventually
 from tests.servers.one_process import STOP_TIMEOUT_S, OneProcess
 
 IMAGE = "shell"
@@ -33,7 +32,7 @@ class DockerServer(OneProcess):
         """Start or restart the engine, and wait until it responds."""
         path_options = (f"--data-root={self.directory}/data", f"--exec-root={self.directory}/exec", f"--pidfile={self.directory}/pid")
         self.run(self._daemon, *path_options, f"--host={self.host}", "--bridge=none", "--iptables=false", "--ip6tables=false")
-        eventually(self._is_ready, 30.0, f"the engine answers; see {self.log_file}")
+        self.wait_for_startup(self._is_ready)
         if not self.cli("images", "--quiet", IMAGE):
             self.cli("import", str(self._make_image()), IMAGE)
 

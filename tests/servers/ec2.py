@@ -12,7 +12,6 @@ import aiohttp
 from aiohttp import web
 
 from agent.demo.throwaway_postgres import free_port
-from tests.polling import WAIT_LIMIT_S, eventually
 from tests.servers.one_process import OneProcess
 
 KEY_ID = "test"
@@ -28,7 +27,7 @@ class MotoServer(OneProcess):
     def start(self) -> None:
         settings = ("MOTO_EC2_LOAD_DEFAULT_AMIS=false", "AWS_EC2_METADATA_DISABLED=true")
         self.run("env", *settings, sys.executable, "-m", "moto.server", "-H", "127.0.0.1", "-p", str(self.port))
-        eventually(self._is_ready, WAIT_LIMIT_S, f"moto answers; see {self.log_file}")
+        self.wait_for_startup(self._is_ready)
 
     def _is_ready(self) -> bool:
         with socket.socket() as probe:

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import json
 import os
+import socket
 import subprocess
 import tempfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -16,8 +17,9 @@ import trustme
 
 from tests.lab.servers.consul.consul import free_loopback_addresses
 from tests.plugins.left_out import require_part
-from tests.polling import WAIT_LIMIT_S, eventually
+from tests.polling import WAIT_LIMIT_S
 from tests.servers.freezing import freeze
+from tests.servers.one_process import wait_for_startup
 
 ROOT_PASSWORD = "root-secret"
 VERSIONS = ("etcd", pytest.param("etcd 3.5", marks=pytest.mark.extended), pytest.param("etcd 3.6", marks=pytest.mark.extended))
@@ -51,6 +53,7 @@ class EtcdServer:
         self.address = address
         self.url = f"{scheme}://{address}:2379"
         self.data = directory / address
+        self.log_file = directory / f"{address}.log"
         self.membership = (
             f"--name=etcd-{address}",
             f"--data-dir={self.data}",
@@ -66,9 +69,17 @@ class EtcdServer:
             f"--advertise-client-urls={self.url}",
             f"--listen-peer-urls=http://{self.address}:2380",
         )
-        with Path(f"{self.data}.log").open("ab") as log:
+        with self.log_file.open("ab") as log:
             command = (self.binary, *self.membership, *listen, "--bcrypt-cost=4", *self.flags)
             self._process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env={}, start_new_session=True)
+
+    def wait_for_startup(self, is_ready: Callable[[], bool]) -> None:
+        assert self._process is not None
+        wait_for_startup(is_ready, self._process, self.log_file)
+
+    def is_listening(self) -> bool:
+        with socket.socket() as probe:
+            return probe.connect_ex((self.address, 2379)) == 0
 
     def kill(self) -> None:
         if self._process is not None:
@@ -99,8 +110,10 @@ class EtcdCluster:
 
     def wait_until_ready(self) -> None:
         """Wait until every server answers a linearizable read."""
-        for url in self.urls:
-            eventually(lambda url=url: self.etcdctl("get", "ready", urls=[url], check=False).returncode == 0, what=f"etcd at {url}")
+        for server in self.servers:  # first, because etcdctl waits long for a server that has exited, or for a quorum without it
+            server.wait_for_startup(server.is_listening)
+        for server in self.servers:
+            server.wait_for_startup(lambda url=server.url: self.etcdctl("get", "ready", urls=[url], check=False).returncode == 0)
 
     def status(self, server: EtcdServer) -> dict:
         return json.loads(self.etcdctl("endpoint", "status", "-w", "json", urls=[server.url]).stdout)[0]["Status"]

@@ -125,6 +125,11 @@ class TestGroup:
         document = await client.fetch_status(self.cluster.api[name])
         return document.groups[0] if document is not None and document.groups else None
 
+    async def has_started(self) -> bool:
+        """Return whether every agent responds. Fail if an agent or a watchdog keeps exiting."""
+        assert not (reason := self.cluster.crash_reason()), reason
+        return all([await client.fetch_status(api) for api in self.cluster.api.values()])
+
     async def wait_for_status(self, name: str) -> GroupStatus:
         """Repeat the request until it is answered. On a busy machine, one may time out."""
         status = await eventually_async(lambda: self.status(name), what=f"{name} returns its status")
@@ -196,6 +201,7 @@ async def running_group(
                 await relays[name].start()
         cluster.start()
         group = TestGroup(cluster, "", Sampler(_conninfos(cluster)), relays)
+        await group.eventually(group.has_started, "every agent responds")
         if set_up is not None:
             group.leader = await group.new_leader(WAIT_LIMIT_S)
             await set_up(group)

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from agent.demo.throwaway_postgres import free_port
-from tests.polling import WAIT_LIMIT_S, eventually
+from tests.polling import WAIT_LIMIT_S
 from tests.servers.one_process import OneProcess
 
 BACKEND = "app"
@@ -70,7 +70,7 @@ class HAProxyServer(OneProcess):
         head = CONFIG.format(folder=self.directory, admin_port=self.admin_port, port=self.port, mode=self.mode, extra=self.global_lines)
         config.write_text(head + self.backend + lines, encoding="utf-8")
         self.run(self._binary, "-db", "-f", config)
-        eventually(lambda: self.run_command("show version"), what=f"HAProxy answers; see {self.log_file}")
+        self.wait_for_startup(lambda: self.run_command("show version"))
 
     def reload(self) -> None:
         """Start a new process, which asks the old one to finish its connections."""

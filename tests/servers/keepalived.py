@@ -11,7 +11,6 @@ import signal
 from contextlib import suppress
 from pathlib import Path
 
-from tests.polling import eventually
 from tests.servers.one_process import OneProcess
 
 CONFIG = """\
@@ -60,7 +59,7 @@ class Keepalived(OneProcess):
         config.write_text(CONFIG.format(file=self.track_file, interface=self._interface, address=self._address), encoding="utf-8")
         pids = ("--pid", self.directory / "pid", "--vrrp_pid", self._child_pid_file)
         self.run(self._binary, "--dont-fork", "--log-console", "--vrrp", "--use-file", config, *pids)
-        eventually(lambda: "Startup complete" in self.log_file.read_text() and self._child_pid_file.exists(), what=f"see {self.log_file}")
+        self.wait_for_startup(lambda: "Startup complete" in self.log_file.read_text() and self._child_pid_file.exists())
 
     def kill(self) -> None:
         """Send SIGKILL to both processes, which leaves the address assigned."""

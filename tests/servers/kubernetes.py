@@ -28,7 +28,6 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 
 from agent.demo.throwaway_postgres import free_port
-from tests.polling import eventually
 from tests.servers.one_process import OneProcess
 
 ADMIN = "admin-hunter2"
@@ -93,7 +92,7 @@ class KubernetesServer:
         peer = ("--listen-peer-urls", "http://127.0.0.1:0", "--unsafe-no-fsync")
         self._etcd.run(self.programs / "etcd", "--data-dir", self.directory / "etcd" / "data", *client, *peer)
         self._start_api(etcd)
-        eventually(self._is_ready, 60, f"the API server is ready; see {self.api.log_file}")
+        self.api.wait_for_startup(self._is_ready)
         self._install_account()
         config = self.kubeconfig("scheduler.yaml", {"token": ADMIN})
         self.scheduler.run(self.programs / "kube-scheduler", "--kubeconfig", config, "--leader-elect=false", "--secure-port=0")

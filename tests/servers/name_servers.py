@@ -23,9 +23,9 @@ import dns.query
 import dns.rdatatype
 
 from agent.demo.throwaway_postgres import free_port
+from tests.features import require_ipv6_loopback
 from tests.install.needs import SQLITE_BACKEND, SQLITE_SCHEMA, powerdns_file
 from tests.install.parts import find_program
-from tests.polling import eventually
 from tests.servers.one_process import OneProcess
 
 ZONE = "example.test"
@@ -80,6 +80,8 @@ class BindServer(OneProcess):
     def __init__(
         self, binary: Path, primary: BindServer | PowerDnsServer | None = None, at: ServerLocation | None = None, records: str = ""
     ) -> None:
+        if primary is not None and at is None:
+            require_ipv6_loopback()
         super().__init__("bind", at and at.directory)
         self._zone_text = f"{ZONE_TEXT}{records}\n"
         self._binary = binary
@@ -131,7 +133,13 @@ class BindServer(OneProcess):
 
     def wait(self) -> None:
         """Wait until the server answers for the zone."""
-        eventually(lambda: _serves_zone(self.address, self.port), what=f"BIND answers; see {self.log_file}")
+        self.wait_for_startup(self._is_ready)
+
+    def _is_ready(self) -> bool:
+        """BIND keeps running although it has no address or no zone."""
+        log = self.log_file.read_text(encoding="utf-8", errors="replace")
+        assert not any(text in log for text in ("not listening on any interfaces", "not loaded due to errors")), "it cannot serve the zone"
+        return _serves_zone(self.address, self.port)
 
     def update(self, *lines: str) -> None:
         """Change the zone as an operator would, with nsupdate and the same key."""
@@ -166,7 +174,7 @@ class PowerDnsServer(OneProcess):
         self.wait()
 
     def wait(self) -> None:
-        eventually(lambda: _serves_zone(self.address, self.port), what=f"PowerDNS answers; see {self.log_file}")
+        self.wait_for_startup(lambda: _serves_zone(self.address, self.port))
 
     def prepare(self) -> list[str | Path]:
         """Write the configuration, create the zone if it is missing, and return the command that starts the server."""

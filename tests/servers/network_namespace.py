@@ -7,13 +7,13 @@ from __future__ import annotations
 
 import ctypes
 import os
-import shutil
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.plugins.left_out import left_out, require_part
+from tests.features import require_network_namespace
+from tests.plugins.left_out import require_part
 
 CLONE_NEWNET = 0x40000000
 OWN_NAMESPACE = "/proc/thread-self/ns/net"
@@ -21,9 +21,7 @@ OWN_NAMESPACE = "/proc/thread-self/ns/net"
 
 def ruleset() -> str:
     """Return the packet filter's rules as `nft` shows them, independently of our own code. Skips the test if `nft` is missing."""
-    program = shutil.which("nft")
-    if program is None:
-        left_out("no nft: reading the packet filter's rules back", "apt-get install nftables")
+    program = require_part("nftables")
     return subprocess.run([program, "list", "ruleset"], check=True, capture_output=True, text=True, timeout=240).stdout
 
 
@@ -56,19 +54,10 @@ def _enter(descriptor: int) -> None:
 @contextmanager
 def own_network() -> Iterator[None]:
     """Enter an empty network namespace, whose only interface is a loopback that is down."""
-    if os.geteuid() != 0:
-        left_out("no root: tests in a private network namespace", "run the tests as root")
-    libc = ctypes.CDLL(None, use_errno=True)
-    original_namespace = os.open(OWN_NAMESPACE, os.O_RDONLY | os.O_CLOEXEC)
-    try:
-        if libc.unshare(CLONE_NEWNET) != 0:
-            left_out(
-                f"no network namespaces ({os.strerror(ctypes.get_errno())}): tests in a private network namespace",
-                "run the tests as root of the host",
-            )
+    require_network_namespace()
+    with Path(OWN_NAMESPACE).open("rb") as original:
+        assert ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET) == 0, os.strerror(ctypes.get_errno())
         try:
             yield
         finally:
-            _enter(original_namespace)
-    finally:
-        os.close(original_namespace)
+            _enter(original.fileno())

@@ -67,7 +67,7 @@ class NginxServer(OneProcess):
     def start(self) -> None:
         """Start nginx, and wait until its worker processes are running."""
         self.run(*self.command)
-        eventually(lambda: len(self.workers) == 2, what=f"nginx has its workers; see {self.log_file}")
+        self.wait_for_startup(lambda: len(self.workers) == 2)
 
     def reload(self) -> None:
         """Reload as an operator would, and wait for the new workers."""

@@ -6,15 +6,33 @@ import shutil
 import signal
 import subprocess
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from types import TracebackType
-from typing import Self
+from typing import Self, TypeVar
 
+from tests.polling import eventually
 from tests.servers.freezing import freeze
 
+T = TypeVar("T")
+
 STOP_TIMEOUT_S = 15.0
+LOG_TAIL_LENGTH = 3000
+
+
+def wait_for_startup(is_ready: Callable[[], T], process: subprocess.Popen[bytes], log_file: Path) -> T:
+    """Return the first true result of `is_ready`. Fail with the end of the log as soon as the process exits, or after the time limit."""
+
+    def poll() -> T:
+        assert process.poll() is None, f"exited with status {process.returncode}"
+        return is_ready()
+
+    try:
+        return eventually(poll, what="it is ready")
+    except AssertionError as error:
+        log = log_file.read_text(encoding="utf-8", errors="replace")[-LOG_TAIL_LENGTH:]
+        raise AssertionError(f"{process.args[0]} did not start: {error}\n{log}") from None
 
 
 class OneProcess:
@@ -40,6 +58,10 @@ class OneProcess:
         arguments: Sequence[str | Path] = command
         with self.log_file.open("ab") as log:
             self._process = subprocess.Popen(arguments, stdin=subprocess.DEVNULL, stdout=log, stderr=log, user=user)
+
+    def wait_for_startup(self, is_ready: Callable[[], T]) -> T:
+        assert self._process is not None
+        return wait_for_startup(is_ready, self._process, self.log_file)
 
     def freeze(self) -> None:
         """Freeze the process. The kernel still accepts its connections, but it never responds."""

@@ -13,7 +13,6 @@ import psycopg
 
 from agent.demo.throwaway_postgres import OS_USER, PASSWORDS, chown_to_os_user, free_port
 from tests.install.debian import for_all_users
-from tests.polling import eventually
 from tests.servers.one_process import OneProcess
 
 DATABASE = "my-app"
@@ -74,7 +73,7 @@ class PgBouncerServer(OneProcess):
     def start(self) -> None:
         """Start PgBouncer, and wait until it is ready."""
         self.run(self._binary, self._write_configurations(), user=OS_USER)
-        eventually(self._is_ready, what=f"PgBouncer answers; see {self.log_file}")
+        self.wait_for_startup(self._is_ready)
 
     def _write_configurations(self) -> Path:
         """Write all configuration files and return the one to start with."""

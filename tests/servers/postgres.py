@@ -29,6 +29,7 @@ import trustme
 from agent.demo import throwaway_postgres
 from agent.demo.throwaway_postgres import *  # noqa: F403 - the same names, for tests
 from agent.demo.throwaway_postgres import OS_USER, PostgresFailed, chown_to_os_user, find_bin_dir, pypi_bin_dir, usable_bin_dir, wait_until
+from tests.features import require_postgres_tls
 from tests.polling import WAIT_LIMIT_S
 from tests.servers.ownership import chown_tree
 
@@ -43,9 +44,10 @@ WITHOUT_SPARE_DATABASES = (
 
 
 def all_bin_dirs() -> dict[str, Path]:
-    """Return the bin directory of every Postgres on this machine, by major version."""
-    candidates = [find_bin_dir(), *(path.parent for path in Path("/usr/lib/postgresql").glob("*/bin/initdb"))]
-    candidates += [usable_bin_dir(directory) for name in ("pginstall", "pginstall18") if (directory := pypi_bin_dir(name))]
+    """Return the bin directory of each Postgres version to test. The distribution's build is preferred to PyPI's, which lacks TLS."""
+    newest = pypi_bin_dir("pginstall18")
+    candidates = [newest and usable_bin_dir(newest), *(path.parent for path in Path("/usr/lib/postgresql").glob("*/bin/initdb"))]
+    candidates.append(find_bin_dir())
     return {major_version(directory): directory for directory in candidates if directory is not None}
 
 
@@ -63,8 +65,7 @@ def server_base_dir() -> str:
     On a disk, a test that copies data spends two thirds of its time waiting, and delays the fsyncs of all other tests.
     """
     memory = "/dev/shm"
-    is_usable = os.access(memory, os.W_OK) and not os.statvfs(memory).f_flag & os.ST_NOEXEC
-    return memory if is_usable and shutil.disk_usage(memory).free > MIN_FREE_BYTES else "/tmp"
+    return memory if os.access(memory, os.W_OK) and shutil.disk_usage(memory).free > MIN_FREE_BYTES else "/tmp"
 
 
 def make_server_dir(prefix: str = "q-pg-") -> Path:
@@ -152,6 +153,7 @@ def oldest_and_newest() -> list[str]:
 
 def initdb_with_tls(server: PostgresServer, authority: trustme.CA) -> None:
     """Initialise a new cluster that offers TLS, with a certificate signed by `authority`, from its next start."""
+    require_postgres_tls(server.bin_dir)
     copy_new_cluster(server)
     issued = authority.issue_cert(server.host)
     issued.cert_chain_pems[0].write_to_path(str(server.data_dir / "server.crt"))

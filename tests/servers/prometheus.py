@@ -16,7 +16,6 @@ from typing import Any
 from urllib.parse import urlencode
 
 from agent.demo.throwaway_postgres import free_port
-from tests.polling import eventually
 from tests.servers.one_process import OneProcess
 
 PERIOD = "1s"
@@ -56,7 +55,7 @@ class Prometheus(OneProcess):
         command = [promtool, "tsdb", "create-blocks-from", "--max-block-duration=1500h", "openmetrics", file.name, self.directory / "data"]
         subprocess.run(command, check=True, stdout=subprocess.DEVNULL, timeout=TIMEOUT_S)
         self._serve({}, "--storage.tsdb.retention.time=1y", f"--query.timeout={TIMEOUT_S}s")
-        eventually(self._is_ready, what=f"Prometheus answers; see {self.log_file}")
+        self.wait_for_startup(self._is_ready)
 
     def get(self, path: str, **parameters: object) -> Any:
         """Return the `data` of a successful request to /api/v1/PATH."""

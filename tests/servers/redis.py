@@ -11,7 +11,6 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from agent.demo.throwaway_postgres import free_port
-from tests.polling import eventually
 from tests.servers.one_process import OneProcess
 
 
@@ -47,7 +46,7 @@ class RedisServer(OneProcess):
         config.write_text("".join(f"{name} {value}\n" for name, value in self.settings.items()), encoding="utf-8")
         self.run(self._binary, config)
         if wait:
-            eventually(lambda: self.raw_reply("PING") is not None, what=f"Redis answers; see {self.log_file}")
+            self.wait_for_startup(lambda: self.raw_reply("PING") is not None)
 
     def raw_reply(self, *command: str) -> str | None:
         """Send a command over the Unix socket and return the start of the raw reply, or None if there is none."""

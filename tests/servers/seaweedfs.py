@@ -24,7 +24,8 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from agent.demo.throwaway_postgres import free_port
 from tests.plugins.left_out import require_part
-from tests.polling import WAIT_LIMIT_S, eventually
+from tests.polling import WAIT_LIMIT_S
+from tests.servers.one_process import wait_for_startup
 from tests.servers.postgres import make_server_dir
 
 BUCKET = "backups"
@@ -80,7 +81,7 @@ class SeaweedFS:
         with (self.directory / "log").open("wb") as log:
             self._process = subprocess.Popen(command, cwd=self.directory, stdout=log, stderr=log)
         try:
-            eventually(self._create_bucket, WAIT_LIMIT_S, f"SeaweedFS accepts a bucket; see {self.directory}/log")
+            wait_for_startup(self._create_bucket, self._process, self.directory / "log")
         except BaseException:
             self.__exit__()
             raise

@@ -48,7 +48,7 @@ class SentinelServer(RedisServer):
             config.write_text(self._text, encoding="utf-8")
         self.run(self._sentinel_binary, config, "--sentinel")
         if wait:
-            eventually(lambda: self.raw_reply("PING") is not None, what=f"Sentinel answers; see {self.log_file}")
+            self.wait_for_startup(lambda: self.raw_reply("PING") is not None)
 
     @property
     def master_port(self) -> int | None:

@@ -12,7 +12,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from tests.polling import eventually
+from tests.install.parts import program_directory
 from tests.servers.one_process import OneProcess
 
 BOOT = Path(__file__).with_suffix(".sh")
@@ -24,8 +24,7 @@ class SystemdServer(OneProcess):
 
     def __init__(self) -> None:
         super().__init__("systemd")
-        self.folder = self.directory / "bin"
-        self.folder.mkdir()
+        self.folder = program_directory()
 
     def start(self) -> None:
         """Boot systemd in its own namespaces, and wait until its target is active."""
@@ -35,13 +34,13 @@ class SystemdServer(OneProcess):
             f'#!/bin/sh\nexec nsenter --target {self._init_pid()} --all {shutil.which("systemctl")} "$@"\n', encoding="ascii"
         )
         wrapper.chmod(0o755)
-        eventually(lambda: self.systemctl("is-active", "only.target") == "active", 60, f"systemd has booted; see {self.log_file}")
+        self.wait_for_startup(lambda: self.systemctl("is-active", "only.target") == "active")
 
     def _init_pid(self) -> int:
         """Return the pid of this systemd as seen from outside its namespace."""
         assert self._process is not None
         children = Path(f"/proc/{self._process.pid}/task/{self._process.pid}/children")
-        return int(eventually(lambda: children.read_text(encoding="ascii").split(), 20, "unshare has a child")[0])
+        return int(self.wait_for_startup(lambda: children.read_text(encoding="ascii").split())[0])
 
     def systemctl(self, *args: str) -> str:
         """Run `systemctl` and return its output, whatever its exit code."""

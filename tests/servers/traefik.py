@@ -11,7 +11,6 @@ import urllib.request
 from pathlib import Path
 
 from agent.demo.throwaway_postgres import free_port
-from tests.polling import eventually
 from tests.servers.one_process import OneProcess
 
 
@@ -51,7 +50,7 @@ class TraefikServer(OneProcess):
     def start(self) -> None:
         """Start Traefik and wait until its API responds or, without an API, until it sends any response."""
         self.run(*self._command)
-        eventually(self._is_ready, 30.0, what="Traefik answers")
+        self.wait_for_startup(self._is_ready)
 
     def change(self, dynamic: str) -> None:
         """Replace the dynamic configuration atomically. If the file were written in place, Traefik could read it while it is empty."""

@@ -16,7 +16,7 @@ from agent.watchdog import protocol
 from agent.watchdog.deadline import NANOSECONDS
 from agent.watchdog.host import read_clocks
 from agent.watchdog.protocol import HandOver, Reply, Request, decode_reply, encode
-from tests.polling import eventually
+from tests.servers.one_process import wait_for_startup
 
 ROOT = Path(__file__).parents[2]
 PROGRAM = ROOT / "agent" / "__main__.py"
@@ -38,11 +38,7 @@ class WatchdogProcess:
         stack.callback(self.end)
         self.client = stack.enter_context(socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET))
         self.client.settimeout(5)
-        eventually(self._connected, what="the watchdog accepts connections")
-
-    def _connected(self) -> bool:
-        assert self.process.poll() is None, self.log.read_text()
-        return self.client.connect_ex(str(self.state / protocol.SOCKET_FILE)) == 0
+        wait_for_startup(lambda: self.client.connect_ex(str(self.state / protocol.SOCKET_FILE)) == 0, self.process, self.log)
 
     def ask(self, request: Request) -> Reply:
         self.client.send(encode(request))

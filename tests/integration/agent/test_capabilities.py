@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -11,12 +10,11 @@ from pathlib import Path
 import pytest
 
 from agent.toolkit.system.capabilities import CAP_NET_ADMIN
-from tests.plugins.left_out import left_out
+from tests.features import USER_NAMESPACE, require_user_namespace
 
 pytestmark = pytest.mark.extended
 
 ROOT = Path(__file__).parents[3]
-NAMESPACE = ("unshare", "--user", "--map-user=1000", "--map-group=1000", "--keep-caps")
 PROGRAM = """
 import asyncio, json, os, sys
 from pathlib import Path
@@ -57,9 +55,8 @@ app.run_agent(Path("/nowhere"), None, lambda: None)
 
 @pytest.mark.smoke
 def test_the_agent_keeps_its_capabilities_over_a_restart_and_postgres_inherits_none(postgres_bin: Path, tmp_path: Path) -> None:
-    if shutil.which("unshare") is None or subprocess.run([*NAMESPACE, "true"], capture_output=True, check=False).returncode != 0:
-        left_out("no user namespaces: whether Postgres inherits capabilities", "allow unprivileged user namespaces, or run as root")
-    program = [*NAMESPACE, sys.executable, "-c", PROGRAM, str(postgres_bin), str(tmp_path / "d")]
+    require_user_namespace()
+    program = [*USER_NAMESPACE, sys.executable, "-c", PROGRAM, str(postgres_bin), str(tmp_path / "d")]
     result = subprocess.run(program, cwd=ROOT, capture_output=True, text=True, timeout=120, check=False)
     assert result.returncode == 0, result.stderr
     agent, postmaster = json.loads(result.stdout)

@@ -12,7 +12,7 @@ import pytest
 
 from agent.demo import client
 from agent.demo.supervisor import Program
-from tests.plugins.left_out import left_out
+from tests.features import require_root
 from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.servers.group import Cluster, ClusterOptions
 
@@ -21,8 +21,7 @@ pytestmark = [pytest.mark.extended, pytest.mark.smoke]
 
 @pytest.mark.parametrize(("dropped", "remedy"), [("-sys_ptrace,-setuid", "CAP_SYS_PTRACE"), ("-kill", "CAP_KILL")])
 async def test_log_status_and_doctor_name_the_missing_capability(postgres_bin, dropped, remedy):
-    if os.geteuid() != 0:
-        left_out("no root: another user's processes", "run the tests as root")
+    require_root()
     cluster = Cluster(ClusterOptions(postgres_bin))
     log = cluster.directory / "agent.log"
 

@@ -11,6 +11,7 @@ import pytest
 
 from actions.postgres.stanza_owner import OWNER_FILE
 from agent.demo.cluster import MEMBERS
+from tests.install.parts import program_directory
 from tests.integration.backups.test_restore import fail_over, run_cli, run_json, sql, wait_for_rows
 from tests.integration.backups.test_stanza_owner import CREATE, spare_hosts, stop_everything
 from tests.plugins.left_out import require_part
@@ -27,8 +28,7 @@ class FailingRequests:
     """Puts a script before pgBackRest on PATH, which fails the calls that a test selects and passes on the others."""
 
     def __init__(self, repositories: Repositories, monkeypatch: pytest.MonkeyPatch) -> None:
-        self._directory = repositories.directory / "bin"
-        self._directory.mkdir()
+        self._directory = program_directory()
         self._directory.chmod(0o777)
         script = self._directory / "pgbackrest"
         script.write_text(

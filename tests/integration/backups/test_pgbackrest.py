@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import fcntl
 import json
-import os
 import re
 import subprocess
 import sys
@@ -23,7 +22,7 @@ from actions.postgres.pgbackrest import Stanza
 from actions.postgres.pgbackrest_config import read_config
 from actions.postgres.process import find_leftovers
 from agent.demo.throwaway_postgres import _as_os_user, chown_to_os_user
-from tests.plugins.left_out import left_out
+from tests.features import require_root
 from tests.polling import WAIT_LIMIT_S, eventually, eventually_async
 from tests.servers.pgbackrest import Repositories
 from tests.servers.postgres import PostgresServer, copy_new_cluster
@@ -85,8 +84,7 @@ async def test_a_backup_is_listed_and_each_failure_names_its_cause(monkeypatch):
 
 @pytest.mark.extended
 async def test_root_can_set_up_backups_although_peer_authentication_rejects_it(tmp_path):
-    if os.geteuid() != 0:
-        left_out("only root runs the server as another user", "run the tests as root")
+    require_root()
     with Repositories() as repositories, PostgresServer() as server:
         config = repositories.configure(server)
         server.settings |= {"archive_timeout": "60", "wal_keep_size": "1GB"}

@@ -19,7 +19,7 @@ from actions.postgres.files import waiting_for_archive
 from agent.demo.cluster import MEMBERS
 from agent.demo.throwaway_postgres import chown_to_os_user
 from agent.reporting.backup_status import BackupStatus
-from tests.plugins.left_out import left_out
+from tests.features import require_mounts
 from tests.polling import eventually_async
 from tests.servers.backed_up_group import BackedUpGroup, backed_up_group
 from tests.servers.pgbackrest import Repositories
@@ -287,8 +287,8 @@ async def test_backup_reads_from_a_standby_and_falls_back_to_the_primary(postgre
 def small_file_system(directory: Path, size_mib: int) -> Iterator[None]:
     directory.mkdir()
     mount = ("/bin/mount", "-t", "tmpfs", "-o", f"size={size_mib}m", "none", str(directory))
-    if subprocess.run(mount, check=False, capture_output=True).returncode != 0:
-        left_out("a file system cannot be mounted", "run the tests as root")
+    require_mounts()
+    subprocess.run(mount, check=True)
     try:
         chown_to_os_user(directory)
         yield

@@ -89,7 +89,7 @@ async def test_master_and_replica_report_consistent_replication_state(pair: tupl
     assert (replica_info.address, replica_info.is_online) == (f"127.0.0.1:{replica.port}", True)
     assert replica_facts.link is not None
     assert (replica_facts.link.port, replica_facts.link.is_up, replica_facts.link.down_s) == (master.port, True, None)
-    assert master_facts.version.startswith("7.")
+    assert f"redis_version:{master_facts.version}\r\n" in master.do("INFO", "server")
 
 
 async def test_write_key_is_written_only_on_a_master_and_expires(pair: tuple[RedisServer, RedisServer]) -> None:

@@ -18,8 +18,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.lab.network import Host, Network, unsupported_reason
-from tests.plugins.left_out import left_out
+from tests.features import require_hosts
+from tests.lab.network import Host, Network
 from tests.polling import eventually_async, limit_s
 from tests.servers.postgres import OS_USER, PASSWORDS, PostgresServer, chown_to_os_user, copy_new_cluster
 
@@ -134,9 +134,7 @@ def _configuration(lab: Lab, fence: list[str]) -> str:
 @asynccontextmanager
 async def running_lab(bin_dir: Path, fence: list[str]) -> AsyncIterator[Lab]:
     """Run a primary that accepts writes from all hosts."""
-    missing = unsupported_reason()
-    if missing is not None:
-        left_out(f"{missing}: whether the kernel alone cuts clients off", "run the tests as root with iproute2 and nftables")
+    require_hosts()
     with Network() as network, PostgresServer(bin_dir=bin_dir, settings={"listen_addresses": "*"}) as server:
         _prepare(server)
         lab = Lab(network, server, network.add("pg1", 11), network.add("peer", 12), network.add("clients", 50))

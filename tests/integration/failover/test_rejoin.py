@@ -7,8 +7,6 @@ import contextlib
 import os
 import signal
 import sys
-import tempfile
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -16,7 +14,6 @@ import pytest
 from agent.demo.cluster import GROUP
 from agent.demo.throwaway_postgres import PostgresFailed, PostgresServer
 from tests.servers.group import ClusterOptions, TestGroup, running_group
-from tests.servers.postgres import server_base_dir
 
 pytestmark = pytest.mark.extended
 
@@ -24,21 +21,19 @@ LEASE = {"ttl": "8s", "renew": "1s", "fence_budget": "500ms"}
 
 
 @pytest.fixture
-def pausing_bin(postgres_bin: Path) -> Iterator[Path]:
+def pausing_bin(postgres_bin: Path, program_dir: Path) -> Path:
     """Postgres's programs, with a pg_rewind that creates the file `rewound` after its work, and exits only when that is gone."""
-    with tempfile.TemporaryDirectory(dir=server_base_dir()) as name:
-        directory = Path(name)
-        directory.chmod(0o777)
-        for program in postgres_bin.iterdir():
-            if program.name != "pg_rewind":
-                (directory / program.name).symlink_to(program)
-        (directory / "pg_rewind").write_text(
-            f'#!/bin/sh\n"{postgres_bin}/pg_rewind" "$@" || exit\n'
-            f'cd "{directory}"; mkdir once 2> /dev/null || exit 0\n'
-            "touch rewound; while test -e rewound; do sleep 0.05; done\n"
-        )
-        (directory / "pg_rewind").chmod(0o755)
-        yield directory
+    program_dir.chmod(0o777)
+    for program in postgres_bin.iterdir():
+        if program.name != "pg_rewind":
+            (program_dir / program.name).symlink_to(program)
+    (program_dir / "pg_rewind").write_text(
+        f'#!/bin/sh\n"{postgres_bin}/pg_rewind" "$@" || exit\n'
+        f'cd "{program_dir}"; mkdir once 2> /dev/null || exit 0\n'
+        "touch rewound; while test -e rewound; do sleep 0.05; done\n"
+    )
+    (program_dir / "pg_rewind").chmod(0o755)
+    return program_dir
 
 
 async def switch_over(group: TestGroup, _leader: str, successor: str) -> None:

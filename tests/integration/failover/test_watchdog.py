@@ -22,9 +22,9 @@ from agent.toolkit.errors import WatchdogError
 from agent.watchdog import evidence, protocol
 from agent.watchdog.deadline_file import DeadlineFile
 from agent.watchdog.evidence import is_writable
-from tests.plugins.left_out import left_out
+from tests.features import require_root
 from tests.polling import eventually_async, holds_async
-from tests.servers.postgres import OS_USER, PostgresServer, chown_to_os_user, copy_new_cluster
+from tests.servers.postgres import PostgresServer, chown_to_os_user, copy_new_cluster
 from tests.servers.watchdog_requests import fence_now, reports_of
 
 CLOCK = SystemClock()
@@ -303,8 +303,7 @@ async def test_successor_of_a_killed_watchdog_fences_the_primary_only_if_the_dea
 
 @pytest.mark.extended
 async def test_watchdog_running_as_root_fences_another_users_service(client: WatchdogClient, make_postgres: MakePostgres) -> None:
-    if OS_USER is None:
-        left_out("no root: guarding another user's Postgres", "run the tests as root")
+    require_root()
     server = make_postgres()
     await asyncio.to_thread(copy_new_cluster, server)
     assert uid_of(server) != os.getuid()

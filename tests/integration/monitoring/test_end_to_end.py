@@ -7,7 +7,6 @@ without the failover groups, which would repair the failures. Only the check int
 from __future__ import annotations
 
 import json
-import os
 import ssl
 import subprocess
 import sys
@@ -25,8 +24,9 @@ import yaml
 
 from agent.cli.main import run
 from agent.demo.throwaway_postgres import free_port
+from tests.features import MOUNT_NAMESPACE, require_mount_namespace
 from tests.lab.priority import high_cpu_share, set_cpu_share
-from tests.plugins.left_out import left_out, require_part
+from tests.plugins.left_out import require_part
 from tests.polling import eventually
 from tests.servers.alertmanager import Alertmanager
 from tests.servers.browser import Browser
@@ -40,7 +40,6 @@ from tests.servers.traefik import TraefikServer
 pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(300)]
 ALERTS = Path(__file__).parents[3] / "alerts"
 TIMEOUT_S = 90.0
-UNSHARE = ("/usr/bin/unshare", "--mount", *(() if os.geteuid() == 0 else ("--map-root-user",)))
 
 
 class Endpoint(ThreadingHTTPServer):
@@ -87,7 +86,9 @@ class Deployment:
         # In the agent's mount namespace, the primary's data directory is a small file system.
         script = 'mount -t tmpfs -o size=4m none "$1" && echo $$ > "$2" && shift 2 && exec "$@"'
         agent = (sys.executable, "-m", "agent", "agent", "--config", self.config)
-        stack.enter_context(OneProcess("agent")).run(*UNSHARE, "sh", "-c", script, "sh", self.primary.data_dir, directory / "pid", *agent)
+        stack.enter_context(OneProcess("agent")).run(
+            *MOUNT_NAMESPACE, "sh", "-c", script, "sh", self.primary.data_dir, directory / "pid", *agent
+        )
 
         self.alertmanager = stack.enter_context(Alertmanager(require_part("Alertmanager")))
         self.alertmanager.start_with(ALERTS / "alertmanager.yml")
@@ -172,8 +173,7 @@ class Deployment:
 
 @pytest.fixture(scope="module")
 def deployment(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Deployment]:
-    if subprocess.run([*UNSHARE, "true"], capture_output=True, check=False).returncode != 0:
-        left_out("mount namespaces are not available", "run as root, or allow user namespaces")
+    require_mount_namespace()
     # All checks must respond within their timeouts at the same time. In pytest's session, the whole deployment would get no more CPU time
     # than any single daemon of the tests that run in parallel.
     with high_cpu_share(), ExitStack() as stack:

@@ -70,9 +70,9 @@ class Regions:
 
 
 @pytest.fixture
-async def regions(tmp_path: Path) -> AsyncIterator[Regions]:
+async def regions(program_dir: Path) -> AsyncIterator[Regions]:
     api = {node: f"127.0.0.1:{free_port()}" for node in NODES}
-    deployment = Regions(tmp_path, api, Supervisor())
+    deployment = Regions(program_dir, api, Supervisor())
     server = web.Application()
     server.router.add_get("/{region}", deployment.respond)
     runner = web.AppRunner(server, shutdown_timeout=0.1)
@@ -80,8 +80,8 @@ async def regions(tmp_path: Path) -> AsyncIterator[Regions]:
     await web.TCPSite(runner, "127.0.0.1", 0).start()
     port = runner.addresses[0][1]
     tree = {
-        "state_dir": str(tmp_path / "state"),
-        "coordination": {"local": {"path": str(tmp_path / "coordination.sqlite")}},
+        "state_dir": str(program_dir / "state"),
+        "coordination": {"local": {"path": str(program_dir / "coordination.sqlite")}},
         "nodes": {node: {"api": address} for node, address in api.items()},
         "defaults": {"every": "200ms", "rise": 1, "fall": 1},
         "checks": {
@@ -90,13 +90,13 @@ async def regions(tmp_path: Path) -> AsyncIterator[Regions]:
         },
         "gates": {"ha": {"needs": ["east", "west"], "hold": "500ms"}},
     }
-    (tmp_path / "quorate.yaml").write_text(yaml.safe_dump(tree), encoding="utf-8")
-    terragrunt = tmp_path / "terragrunt"
-    terragrunt.write_text(f'#!/bin/sh\necho "$@" > {tmp_path}/applied\n', encoding="utf-8")
+    (program_dir / "quorate.yaml").write_text(yaml.safe_dump(tree), encoding="utf-8")
+    terragrunt = program_dir / "terragrunt"
+    terragrunt.write_text(f'#!/bin/sh\necho "$@" > {program_dir}/applied\n', encoding="utf-8")
     terragrunt.chmod(0o755)
     for node in NODES:
-        command = [sys.executable, "-m", "agent", "agent", "--config", str(tmp_path / "quorate.yaml"), "--node", node]
-        deployment.supervisor.start(Program(node, command, tmp_path / f"{node}.log"))
+        command = [sys.executable, "-m", "agent", "agent", "--config", str(program_dir / "quorate.yaml"), "--node", node]
+        deployment.supervisor.start(Program(node, command, program_dir / f"{node}.log"))
     try:
         for node in NODES:
             await eventually_async(

@@ -18,8 +18,8 @@ from agent.preconditions import testing
 from agent.preconditions.definition import Context, Precondition, RunningAgent
 from agent.preconditions.definitions.agent_restart import configuration_loaded, configuration_valid, files_in_effect, state_directory
 from agent.watchdog.state_directory import StateDirectory
+from tests.features import require_mounts
 from tests.lab.faults import disks
-from tests.plugins.left_out import left_out
 from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.servers.group import ClusterOptions, running_group
 from tests.unit.agent.node_harness import ShiftedClock
@@ -123,10 +123,8 @@ async def test_valid_edit_is_a_warning_only_if_it_is_not_reloaded_for_long(conte
 @pytest.mark.smoke
 async def test_nearly_full_state_disk_is_a_warning_and_a_full_one_makes_the_member_unfit(context: Context, tmp_path: Path) -> None:
     directory = tmp_path / "state" / "pg1"
-    try:
-        disks.mount_small(directory, 20 << 20, 0o700)
-    except PermissionError:
-        left_out("no root: mounting a small file system", "run the tests as root")
+    require_mounts()
+    disks.mount_small(directory, 20 << 20, 0o700)
     try:
         assert await failures(state_directory, context) == []
         (directory / "log").write_bytes(bytes(10 << 20))

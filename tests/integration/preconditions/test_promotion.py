@@ -15,7 +15,8 @@ from agent.preconditions.definitions.postgres_promotion import data_directory_pe
 from agent.preconditions.definitions.promotion import data_disk, remote_fence
 from agent.preconditions.definitions.redis_promotion import redis_commands
 from agent.toolkit.clock import SystemClock
-from tests.plugins.left_out import left_out, require_part
+from tests.features import require_mounts
+from tests.plugins.left_out import require_part
 from tests.servers.postgres import PostgresFailed
 from tests.servers.redis import RedisServer
 
@@ -45,8 +46,8 @@ def redis_section(directory, **keys):
 
 
 async def test_a_full_or_read_only_data_disk_is_named_until_it_is_repaired(tmp_path) -> None:
-    if os.geteuid() != 0 or not succeeds("mount", "-t", "tmpfs", "-o", "size=40m", "none", tmp_path):
-        left_out("a file system of the test's own", "run the tests as root")
+    require_mounts()
+    assert succeeds("mount", "-t", "tmpfs", "-o", "size=40m", "none", tmp_path)
     try:
         run = make_test(data_disk, "redis", redis_section(tmp_path))
         (tmp_path / "log").write_bytes(bytes(20 << 20))

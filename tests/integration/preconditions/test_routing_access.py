@@ -117,9 +117,14 @@ async def test_pgbouncer_must_accept_the_password_of_an_admin(tmp_path: Path) ->
         assert await member.states() == ["passed"]
 
 
-def test_proxy_file_needs_its_directory_and_no_foreign_content(tmp_path: Path) -> None:
-    directory = tmp_path / "proxy"
-    nginx = {"upstream": "db", "path": f"{directory}/db.conf", "listen": ["127.0.0.1:1", "127.0.0.1:2"], "reload": [f"{tmp_path}/reload"]}
+def test_proxy_file_needs_its_directory_and_no_foreign_content(program_dir: Path) -> None:
+    directory = program_dir / "proxy"
+    nginx = {
+        "upstream": "db",
+        "path": f"{directory}/db.conf",
+        "listen": ["127.0.0.1:1", "127.0.0.1:2"],
+        "reload": [f"{program_dir}/reload"],
+    }
     traefik = {"service": "db", "path": f"{directory}/db.yaml"}
     member = Member({"nginx": nginx | {"timeout": "30s"}}, {"traefik_file": traefik | {"timeout": "30s"}})
     with asyncio.Runner() as runner:
@@ -127,7 +132,7 @@ def test_proxy_file_needs_its_directory_and_no_foreign_content(tmp_path: Path) -
         directory.mkdir()
         assert runner.run(member.states()) == ["failed", "passed"]
         assert list(directory.iterdir()) == []
-        (tmp_path / "reload").touch(0o755)
+        (program_dir / "reload").touch(0o755)
         (directory / "db.yaml").write_text("http: {}\n")
         assert runner.run(member.states()) == ["passed", "failed"]
 

@@ -43,7 +43,7 @@ async def test_acl_differences_are_reported_but_reordered_rules_are_not() -> Non
         for change, kind in (("<two", "passwords"), ("off", "rules"), ("-set", "rules"), ("~c", "rules"), ("(~c +get)", "rules")):
             replica = await access_of(server, f"{rules} {change}")
             assert findings(primary, replica) == [f"ACL users differ between pg1 and pg2 (different {kind}: shop)"]
-        assert findings(replace(primary, modules=("ReJSON 20609",)), primary) == [
+        assert findings(replace(primary, modules=(*primary.modules, "ReJSON 20609")), primary) == [
             "modules differ between pg1 and pg2 (only on pg1: ReJSON 20609)"
         ]
 

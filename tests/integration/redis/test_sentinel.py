@@ -185,9 +185,9 @@ async def test_members_configured_by_host_name_match_sentinels_ip_addresses(serv
 
 
 @pytest.mark.extended
-async def test_switchover_is_delegated_to_sentinel_and_runs_the_hooks(server_binary: Path, tmp_path: Path) -> None:
+async def test_switchover_is_delegated_to_sentinel_and_runs_the_hooks(server_binary: Path, tmp_path: Path, program_dir: Path) -> None:
     hook_log = tmp_path / "said"
-    script = tmp_path / "hook"
+    script = program_dir / "hook"
     script.write_text(f'#!/bin/sh\necho "$QUORATE_NODE $QUORATE_ROLE $QUORATE_EPOCH" >> {hook_log}\n')
     script.chmod(0o755)
     hooks = tuple(HookSpec(role, (str(script),), 5.0) for role in (HookRole.ELECTED, HookRole.DEFEATED))

@@ -13,8 +13,10 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.lab.network import ROOT, Host, Network, unsupported_reason
-from tests.plugins.left_out import left_out, require_part
+from tests.features import require_hosts
+from tests.install.parts import program_directory
+from tests.lab.network import ROOT, Host, Network
+from tests.plugins.left_out import require_part
 from tests.polling import eventually, limit_s
 from tests.servers.sentinel import MASTER
 
@@ -113,9 +115,7 @@ class Lab:
 @contextmanager
 def running_lab(scripts: str = "") -> Iterator[Lab]:
     """Run the testbed with r1 as the master and holder of the VIP. `scripts` is added to the configuration of r1's Sentinel."""
-    missing = unsupported_reason()
-    if missing is not None:
-        left_out(f"{missing}: whether a VIP follows Sentinel", "run the tests as root with iproute2 and nftables")
+    require_hosts()
     with Network() as network:
         hosts = {f"r{n}": network.add(f"r{n}", 10 + n) for n in (1, 2, 3)}
         lab = Lab(network, require_part("Redis"), hosts, network.add("client", 50))
@@ -138,7 +138,7 @@ def running_lab(scripts: str = "") -> Iterator[Lab]:
             "groups": {"cache": group},
         }
         (network.directory / "quorate.yaml").write_text(yaml.safe_dump(tree))
-        script = network.directory / "event"
+        script = program_directory() / "event"
         script.write_text(f'#!/bin/sh\nPYTHONPATH={ROOT} exec {" ".join(lab.agent_command("r1", "sentinel-event"))} "$@"\n')
         script.chmod(0o755)
         for name in hosts:

@@ -11,8 +11,8 @@ from subprocess import PIPE, Popen
 
 import pytest
 
-from tests.lab.network import ROOT, Host, Network, unsupported_reason
-from tests.plugins.left_out import left_out
+from tests.features import require_hosts
+from tests.lab.network import ROOT, Host, Network
 from tests.polling import eventually
 
 pytestmark = pytest.mark.slow
@@ -34,9 +34,7 @@ except OSError as error:
 
 @pytest.fixture(scope="module")
 def network() -> Iterator[Network]:
-    reason = unsupported_reason()
-    if reason is not None:
-        left_out(f"a VIP between hosts: {reason}", "run the tests as root of a host with nft")
+    require_hosts()
     with Network() as lab_network:
         yield lab_network
 

@@ -16,9 +16,11 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.lab.network import ROOT, Network, unsupported_reason
+from tests.features import require_hosts
+from tests.install.parts import program_directory
+from tests.lab.network import ROOT, Network
 from tests.lab.servers.consul.consul import ServerPlan
-from tests.plugins.left_out import left_out, require_part
+from tests.plugins.left_out import require_part
 from tests.polling import eventually
 from tests.unit.actions.netns import VIP_SCRIPT
 
@@ -41,7 +43,7 @@ class Lab:
         self.hosts = {f"h{n}": network.add(f"h{n}", 10 + n) for n in (1, 2)}
         output = self.hosts["h1"].run(["ip", "-o", "-4", "addr", "show", "to", "192.0.2.11"]).stdout
         self.interface = output.split()[1]
-        self.move_script = network.directory / "move"
+        self.move_script = program_directory() / "move"
         self.move_script.write_text(VIP_SCRIPT)
         self.move_script.chmod(0o755)
 
@@ -126,9 +128,7 @@ class Lab:
 @contextmanager
 def running_lab() -> Iterator[Lab]:
     """Run all hosts and their daemons. If the test fails, print their logs."""
-    missing = unsupported_reason()
-    if missing is not None:
-        left_out(f"{missing}: a VIP of each mode", "run the tests as root with iproute2 and nftables")
+    require_hosts()
     keepalived = require_part("keepalived")
     consul = require_part("Consul")
     with Network() as network:

@@ -7,7 +7,6 @@ import os
 import re
 import subprocess
 import sys
-import tempfile
 import urllib.request
 from pathlib import Path
 
@@ -33,20 +32,17 @@ def test_make_demo_shows_a_failover_without_a_lost_row() -> None:
     ("program", "cause"),
     [("agent", r"The agent pg\d keeps exiting \(out of luck\)"), ("pg_ctl", r"pg\d reports: .*out of luck")],
 )
-def test_a_group_that_cannot_start_ends_the_demo_early_with_the_cause(program, cause, postgres_bin, tmp_path):
+def test_a_group_that_cannot_start_ends_the_demo_early_with_the_cause(program, cause, postgres_bin, tmp_path, program_dir):
     """Either the agents exit as they start, or pg_ctl fails for a standby."""
     (tmp_path / "sitecustomize.py").write_text(
         "import os, sys\nif '--node' in sys.orig_argv:\n    os.write(2, b'out of luck\\n')\n    os._exit(1)\n" if program == "agent" else ""
     )
-    with tempfile.TemporaryDirectory(dir="/tmp") as name:
-        bin_dir = Path(name)
-        bin_dir.chmod(0o755)
-        for path in postgres_bin.iterdir():
-            refusal = 'case "$*" in *pg2/*) echo out of luck; exit 1;; esac' if path.name == program else ""
-            (bin_dir / path.name).write_text(f'#!/bin/sh\n{refusal}\nexec "{path}" "$@"\n')
-            (bin_dir / path.name).chmod(0o755)
-        command = [sys.executable, "-m", "agent", "demo", "--pg-bin", name]
-        result = subprocess.run(command, check=False, capture_output=True, text=True, env=os.environ | {"PYTHONPATH": str(tmp_path)})
+    for path in postgres_bin.iterdir():
+        refusal = 'case "$*" in *pg2/*) echo out of luck; exit 1;; esac' if path.name == program else ""
+        (program_dir / path.name).write_text(f'#!/bin/sh\n{refusal}\nexec "{path}" "$@"\n')
+        (program_dir / path.name).chmod(0o755)
+    command = [sys.executable, "-m", "agent", "demo", "--pg-bin", program_dir]
+    result = subprocess.run(command, check=False, capture_output=True, text=True, env=os.environ | {"PYTHONPATH": str(tmp_path)})
     (message,) = (line for line in result.stderr.splitlines() if not line.startswith("…"))
     assert result.returncode == 1
     assert re.match(rf"quorate: the group cannot start\. {cause}", message)

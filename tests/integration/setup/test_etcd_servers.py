@@ -9,8 +9,9 @@ from pathlib import Path
 import pytest
 
 from agent.cli.main import run
-from tests.lab.network import ROOT, Network, unsupported_reason
-from tests.plugins.left_out import left_out, require_part
+from tests.features import require_hosts
+from tests.lab.network import ROOT, Network
+from tests.plugins.left_out import require_part
 from tests.polling import WAIT_LIMIT_S, eventually
 from tests.unit.agent.setup.test_patroni import patroni_file
 
@@ -37,8 +38,7 @@ asyncio.run(main())
 
 @pytest.mark.parametrize("release", ["etcd", "etcd 3.5", "etcd 3.6"])
 def test_servers_form_a_cluster_in_which_the_user_has_only_its_prefix(tmp_path: Path, release: str) -> None:
-    if (reason := unsupported_reason()) is not None:
-        left_out(reason, "run as root")
+    require_hosts()
     program = require_part(release)
     require_part("etcd")  # for etcdctl
     (tmp_path / "patroni.yml").write_text(patroni_file(), encoding="utf-8")

@@ -45,22 +45,22 @@ def upgrade(folder: Path, pid: int) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, env=environment, capture_output=True, text=True, timeout=4 * WAIT_LIMIT_S, check=True)
 
 
-async def test_upgrade_restarts_only_an_agent_that_would_start(tmp_path: Path) -> None:
-    config = tmp_path / "quorate.yaml"
-    tokens = tmp_path / "tokens.yaml"
-    text = CONFIG.format(folder=tmp_path, port=free_port())
+async def test_upgrade_restarts_only_an_agent_that_would_start(program_dir: Path) -> None:
+    config = program_dir / "quorate.yaml"
+    tokens = program_dir / "tokens.yaml"
+    text = CONFIG.format(folder=program_dir, port=free_port())
     config.write_text(text)
     tokens.write_text("tokens: [{name: anna, roles: [operator], token: annas-long-token}]\n")
     tokens.chmod(0o600)
-    async with running_agent(config, "--node", "pg1", environment={"STATE_OF_THE_UNIT": str(tmp_path / "state")}) as agent:
+    async with running_agent(config, "--node", "pg1", environment={"STATE_OF_THE_UNIT": str(program_dir / "state")}) as agent:
         await agent.wait_for_line("own is healthy")
-        result = await asyncio.to_thread(upgrade, tmp_path, agent.process.pid)
+        result = await asyncio.to_thread(upgrade, program_dir, agent.process.pid)
         assert (result.stdout, result.stderr) == ("restarted quorate-agent@pg1.service\n", "")
         tokens.chmod(0o644)
-        result = await asyncio.to_thread(upgrade, tmp_path, agent.process.pid)
+        result = await asyncio.to_thread(upgrade, program_dir, agent.process.pid)
         assert (result.stdout, str(tokens) in result.stderr) == ("", True)
         tokens.chmod(0o600)
         config.write_text(text + "unknown_key: 1\n")
-        result = await asyncio.to_thread(upgrade, tmp_path, agent.process.pid)
+        result = await asyncio.to_thread(upgrade, program_dir, agent.process.pid)
         assert (result.stdout, f"{config}:6" in result.stderr) == ("", True)
         assert agent.process.returncode is None

@@ -104,7 +104,7 @@ def for_systemd(name: str) -> Path | None:
 
 
 def can_throttle_disks() -> bool:
-    return _own_cgroup("cgroup", "blkio") is not None
+    return own_cgroup("cgroup", "blkio") is not None
 
 
 def for_disks(host: str) -> Path | None:
@@ -135,11 +135,11 @@ def _remove_tree(group: Path) -> None:
 
 
 def _own_cgroups() -> list[Path]:
-    return [parent for kind in HIERARCHIES if (parent := _own_cgroup(*kind)) is not None]
+    return [parent for kind in HIERARCHIES if (parent := own_cgroup(*kind)) is not None]
 
 
 def _create(kind: str, controller: str, host: str) -> Path | None:
-    parent = _own_cgroup(kind, controller)
+    parent = own_cgroup(kind, controller)
     if parent is None:
         return None
     group = parent / f"{PREFIX}{os.getpid()}-{host}"
@@ -150,7 +150,7 @@ def _create(kind: str, controller: str, host: str) -> Path | None:
     return group
 
 
-def _own_cgroup(kind: str, controller: str) -> Path | None:
+def own_cgroup(kind: str, controller: str) -> Path | None:
     """Return the cgroup of this process in the given hierarchy, or None if the hierarchy does not exist."""
     mount = _mount_point(kind, controller)
     if mount is None:

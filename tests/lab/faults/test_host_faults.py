@@ -10,10 +10,11 @@ from pathlib import Path
 
 import pytest
 
+from tests.features import require_hosts
 from tests.install import needs
 from tests.lab.faults import disks, hogs
 from tests.lab.faults.host_faults import MEMORY_BYTES, FakeWallClock, HostFaults
-from tests.lab.network import Host, Network, unsupported_reason
+from tests.lab.network import Host, Network
 from tests.plugins.left_out import left_out, require_part
 from tests.polling import eventually
 
@@ -49,8 +50,7 @@ print(taken, free, wrote, list(folder.iterdir()))
 
 @pytest.fixture
 def host() -> Iterator[Host]:
-    if reason := unsupported_reason():
-        left_out(reason, "run as root on Linux with iproute2 and nftables")
+    require_hosts()
     with Network() as network:
         yield network.add("h1", 11)
 
@@ -118,8 +118,7 @@ def test_memory_limit_is_raised_if_the_host_already_uses_more(host: Host, monkey
 
 
 def test_filled_disk_refuses_writes_and_is_invisible_outside_the_lab(tmp_path: Path) -> None:
-    if reason := unsupported_reason():
-        left_out(reason, "run as root on Linux with iproute2 and nftables")
+    require_hosts()
     result = subprocess.run([sys.executable, "-c", FILL_DISK_SCRIPT, str(tmp_path)], check=False, capture_output=True, text=True, cwd=ROOT)
     assert result.returncode == 0, result.stderr
     written_bytes, free_blocks, write_result, remaining_files = result.stdout.strip().split(" ", 3)

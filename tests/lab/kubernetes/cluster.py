@@ -20,6 +20,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from tests.features import require_root
 from tests.lab.kubernetes import images
 from tests.lab.kubernetes.control_plane import ADDRESS, SERVICES, ControlPlane
 from tests.lab.kubernetes.node import PREFIX, Node, own_cgroups, remove_leftovers
@@ -100,8 +101,7 @@ def running_cluster() -> Iterator[Cluster]:
 
 
 def _require_parts() -> Path:
-    if os.geteuid() != 0:
-        left_out("no root: Kubernetes nodes", "run the tests as root")
+    require_root()
     if not own_cgroups():
         left_out("no cgroup v1: Kubernetes nodes", "boot with systemd.unified_cgroup_hierarchy=0")
     for name in ("containerd", "nftables"):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -10,7 +9,8 @@ from unittest import mock
 
 from actions.vip import link as vip_link
 from actions.vip import netlink as vip_netlink
-from tests.plugins.left_out import left_out
+from tests.features import require_ipv6
+from tests.plugins.left_out import require_part
 from tests.servers.network_namespace import own_network
 
 VIP_SCRIPT = """#!/bin/sh
@@ -24,9 +24,7 @@ esac
 
 
 def ip(*args: str) -> str:
-    program = shutil.which("ip")
-    if program is None:
-        left_out("no ip: addresses in a private network namespace", "apt-get install iproute2")
+    program = require_part("iproute2")
     return subprocess.run([program, *args], check=True, capture_output=True, text=True, timeout=240).stdout
 
 
@@ -37,6 +35,7 @@ def veth_pair() -> Iterator[None]:
     The netlink timeout is raised. An agent retries a slow request at its next poll, but a test sends it only once, while other tests keep
     the kernel busy by deleting their namespaces.
     """
+    require_ipv6()
     with own_network(), mock.patch.object(vip_netlink, "TIMEOUT_S", 10.0):
         ip("link", "set", "lo", "up")
         ip("link", "add", "near", "type", "veth", "peer", "name", "far")

@@ -6,7 +6,7 @@ import pytest
 
 from actions.base import ActionError
 from actions.ownership import set_owner, set_path_owner
-from tests.plugins.left_out import left_out
+from tests.features import require_root
 from tests.servers.ownership import chown_tree
 
 OTHER_UID = 65534
@@ -14,8 +14,7 @@ OTHER_UID = 65534
 
 @pytest.fixture(autouse=True)
 def as_root() -> None:
-    if os.geteuid() != 0:
-        left_out("no root: changing the owner of files", "run the tests as root")
+    require_root()
 
 
 def test_owner_of_a_file_and_a_directory_is_changed(tmp_path: Path) -> None:

@@ -16,6 +16,7 @@ from checks import ping
 from checks.base import Level, Result, RunLog, Status
 from checks.network import Progress
 from checks.ping import PingCheck, PingOptions
+from tests.features import require_ipv6
 from tests.plugins.left_out import require_part
 from tests.servers.network_namespace import own_loopback
 
@@ -41,6 +42,8 @@ async def probe(host: str, timeout_s: float = 60.0, **options: object) -> Result
 @pytest.mark.usefixtures("network")
 @pytest.mark.parametrize("host", ["127.0.0.1", "::1"])
 async def test_host_that_answers_is_healthy(host: str) -> None:
+    if host == "::1":
+        require_ipv6()
     result = await probe(host)
     assert (result.status, result.facts.loss_ratio) == (Status.HEALTHY, 0)
 

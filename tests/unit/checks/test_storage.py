@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -14,7 +13,7 @@ from pydantic import ValidationError
 
 from checks.base import Level, Result, RunLog, Status
 from checks.storage import PROGRAM, StorageCheck, StorageFacts, StorageOptions
-from tests.plugins.left_out import left_out
+from tests.features import require_loop_device
 
 ROOT = Path(__file__).parents[3]
 
@@ -113,13 +112,9 @@ run("umount", place)
 @pytest.mark.extended
 @pytest.mark.slow
 def test_full_and_hung_file_systems_are_unhealthy(tmp_path: Path) -> None:
-    programs = ("unshare", "mkfs.ext4", "fsfreeze", "losetup")
-    if os.geteuid() != 0 or any(shutil.which(program) is None for program in programs):
-        left_out("no root or no file system tools: a full or hung file system", "run the tests as root, with e2fsprogs")
+    require_loop_device()
     command = ["unshare", "--mount", sys.executable, "-c", NAMESPACE_SCRIPT, str(tmp_path), os.readlink("/proc/self/ns/mnt")]  # noqa: PTH115
     process = subprocess.run(command, check=False, capture_output=True, text=True, cwd=ROOT, timeout=240)
-    if "mount" in process.stderr and not process.stdout:
-        left_out("no loop device: a hung file system", "run the tests where loop devices may be used")
     assert process.stdout.splitlines() == [
         "healthy",
         "unhealthy disk_full disk",

@@ -150,6 +150,12 @@ class ConsulServer:
     def __init__(self, plan: ServerPlan) -> None:
         self.plan = plan
         self._process: subprocess.Popen[bytes] | None = None
+        self._should_run = False
+
+    @property
+    def has_failed(self) -> bool:
+        """Whether it has exited with an error, without being asked to stop."""
+        return self._should_run and (self._process.poll() or 0) > 0
 
     @property
     def running(self) -> bool:
@@ -177,9 +183,11 @@ class ConsulServer:
             self._process = subprocess.Popen(
                 command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True, env=environment
             )
+        self._should_run = True
 
     def stop(self) -> None:
         """Stop the server with SIGTERM, and kill it if that takes too long."""
+        self._should_run = False
         if self._process is None:
             return
         with suppress(ProcessLookupError):
@@ -279,6 +287,8 @@ class ConsulCluster:
         """
         deadline_s = time.monotonic() + timeout_s
         while time.monotonic() < deadline_s:
+            if failed := next((server for server in self.servers if server.has_failed), None):
+                raise ConsulNotReady(f"{failed.plan.name} has exited\n{failed.log_tail()}")
             leader = self.leader()
             if leader is not None and (among is None or leader in among) and _accepts_writes(leader) and self._are_registered(leader):
                 return leader

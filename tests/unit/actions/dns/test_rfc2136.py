@@ -38,6 +38,7 @@ def make_endpoint(primary: BindServer, **options: Any) -> LeaderEndpoint:
     return dns_rfc2136.Rfc2136(Rfc2136Options.model_validate({**defaults, **options}))
 
 
+@pytest.mark.smoke
 async def test_several_names_are_updated_together_and_reach_the_secondary(servers: tuple[BindServer, BindServer]) -> None:
     primary, secondary = servers
     dns_endpoint = make_endpoint(primary, name=["db", "rw"], ttl=3)
@@ -51,6 +52,7 @@ async def test_several_names_are_updated_together_and_reach_the_secondary(server
         assert await asyncio.to_thread(answers, "::1", secondary.port, f"{name}.{ZONE}", "A") == {"192.0.2.11": 3}
 
 
+@pytest.mark.smoke
 async def test_secondary_that_the_ns_records_name_is_asked() -> None:
     """The secondary is not notified, and does not have the key."""
     binary = require_part("BIND")

@@ -23,8 +23,8 @@ def with_program(directory: Path, script: str) -> PostgresInstance:
     return instance(bin_dir=directory)
 
 
-async def test_result_has_the_exit_code_and_the_output_of_both_streams(tmp_path: Path) -> None:
-    result = await run(with_program(tmp_path, "echo out; echo 'tool: error: no' >&2; echo later; exit 3"), "tool", timeout_s=5)
+async def test_result_has_the_exit_code_and_the_output_of_both_streams(program_dir: Path) -> None:
+    result = await run(with_program(program_dir, "echo out; echo 'tool: error: no' >&2; echo later; exit 3"), "tool", timeout_s=5)
     assert result.code == 3
     assert result.output.splitlines() == ["out", "tool: error: no", "later"]
     assert result.error_line == "tool: error: no"
@@ -37,11 +37,11 @@ def test_error_line_prefers_an_error_then_the_last_line_then_the_exit_code() -> 
 
 
 async def test_password_is_passed_in_the_environment_and_inherited_pg_variables_are_not(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    program_dir: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PGHOST", "elsewhere")
     monkeypatch.setenv("PGSERVICE", "other")
-    tool = with_program(tmp_path, 'echo "$PGPASSWORD|$PGHOST|$PGSERVICE|$LC_ALL|$*"')
+    tool = with_program(program_dir, 'echo "$PGPASSWORD|$PGHOST|$PGSERVICE|$LC_ALL|$*"')
     result = await run(tool, "tool", "a b", "$HOME", timeout_s=WAIT_LIMIT_S, login=Login("u", "hunter2"))
     assert result.output == "hunter2|||C|a b $HOME\n"
 
@@ -57,18 +57,18 @@ async def test_program_of_another_user_gets_nothing_that_points_to_roots_home(mo
     assert result.output == f"{pwd.getpwnam('nobody').pw_dir}|nobody|nobody|\n"
 
 
-async def test_missing_program_is_reported_clearly(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_missing_program_is_reported_clearly(program_dir: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with pytest.raises(ActionError, match=r"cannot run .*: No such file"):
-        await run(instance(bin_dir=tmp_path), "pg_nothing", timeout_s=WAIT_LIMIT_S)
-    monkeypatch.setenv("PATH", str(tmp_path))
+        await run(instance(bin_dir=program_dir), "pg_nothing", timeout_s=WAIT_LIMIT_S)
+    monkeypatch.setenv("PATH", str(program_dir))
     with pytest.raises(ActionError, match=r"not on PATH; set postgres\.bin_dir"):
         find_program(instance(), "pg_nothing")
-    with_program(tmp_path, "")
-    assert find_program(instance(), "tool") == tmp_path / "tool"
+    with_program(program_dir, "")
+    assert find_program(instance(), "tool") == program_dir / "tool"
 
 
-async def test_callers_output_buffer_is_filled_even_on_timeout(tmp_path: Path) -> None:
+async def test_callers_output_buffer_is_filled_even_on_timeout(program_dir: Path) -> None:
     output = Tail(OUTPUT_LIMIT_BYTES)
     with pytest.raises(ActionTimeout):
-        await run(with_program(tmp_path, "echo need to copy; sleep 60"), "tool", timeout_s=2, output=output)
+        await run(with_program(program_dir, "echo need to copy; sleep 60"), "tool", timeout_s=2, output=output)
     assert "need to copy" in output.text

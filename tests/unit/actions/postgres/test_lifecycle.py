@@ -41,17 +41,17 @@ async def test_incomplete_cluster_is_not_started(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("version", "is_created"), [("14", True), ("15", False)])
-async def test_start_recreates_the_statistics_directory_lost_in_a_reboot(tmp_path: Path, version: str, is_created: bool) -> None:
-    pg_instance = instance(data_dir=tmp_path / "data", bin_dir=tmp_path, socket_dir=tmp_path, log_file=tmp_path / "log")
+async def test_start_recreates_the_statistics_directory_lost_in_a_reboot(program_dir: Path, version: str, is_created: bool) -> None:
+    pg_instance = instance(data_dir=program_dir / "data", bin_dir=program_dir, socket_dir=program_dir, log_file=program_dir / "log")
     for name in ("global/pg_control", "PG_VERSION"):
         (pg_instance.data_dir / name).parent.mkdir(parents=True, exist_ok=True)
         (pg_instance.data_dir / name).write_text(f"{version}\n")
-    for name, script in (("postgres", f"echo {tmp_path}/14-main.pg_stat_tmp"), ("pg_ctl", "exit 1")):
-        (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
-        (tmp_path / name).chmod(0o755)
+    for name, script in (("postgres", f"echo {program_dir}/14-main.pg_stat_tmp"), ("pg_ctl", "exit 1")):
+        (program_dir / name).write_text(f"#!/bin/sh\n{script}\n")
+        (program_dir / name).chmod(0o755)
     with pytest.raises(ActionError, match="failed to start"):
         await Start(pg_instance, PostgresSession(pg_instance)).apply(GUARD)
-    assert (tmp_path / "14-main.pg_stat_tmp").is_dir() is is_created
+    assert (program_dir / "14-main.pg_stat_tmp").is_dir() is is_created
 
 
 async def test_fence_kills_processes_without_a_running_server(tmp_path: Path) -> None:

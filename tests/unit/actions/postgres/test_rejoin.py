@@ -87,28 +87,28 @@ def test_interrupted_swap_is_resumed(data_dir: Path, monkeypatch: pytest.MonkeyP
 
 
 @pytest.mark.parametrize("wrote", [False, True])
-async def test_failed_rewind_is_marked_unfinished_only_if_it_began_copying(tmp_path: Path, wrote: bool) -> None:
-    pg_instance = instance(data_dir=tmp_path / "data", bin_dir=tmp_path)
+async def test_failed_rewind_is_marked_unfinished_only_if_it_began_copying(program_dir: Path, wrote: bool) -> None:
+    pg_instance = instance(data_dir=program_dir / "data", bin_dir=program_dir)
     pg_instance.data_dir.mkdir()
     saved_files.save_own_files(pg_instance.data_dir)
     lines = (
         f"echo need to copy 9 MB; yes '   1/9216 kB (0%) copied' | head -c {2 * OUTPUT_LIMIT_BYTES}" if wrote else "echo servers diverged"
     )
-    (tmp_path / "pg_rewind").write_text(f"#!/bin/sh\n{lines}\nexit 1\n")
-    (tmp_path / "pg_rewind").chmod(0o755)
+    (program_dir / "pg_rewind").write_text(f"#!/bin/sh\n{lines}\nexit 1\n")
+    (program_dir / "pg_rewind").chmod(0o755)
     with pytest.raises(ActionError, match="pg_rewind failed"):
         await rejoin.Rewind(pg_instance, PostgresSession(pg_instance), Upstream("n2", "192.0.2.12", 5432))._rewind()
     assert saved_files.is_rewind_unfinished(pg_instance.data_dir) is wrote
 
 
 @pytest.mark.parametrize("mode", [rejoin.Rewind, rejoin.Copy])
-async def test_progress_extends_the_deadline_of_a_rejoin(tmp_path: Path, mode: type[rejoin.Rewind | rejoin.Copy]) -> None:
+async def test_progress_extends_the_deadline_of_a_rejoin(program_dir: Path, mode: type[rejoin.Rewind | rejoin.Copy]) -> None:
     """Otherwise a rejoin that takes more than an hour would be cancelled and restarted forever."""
-    pg_instance = instance(data_dir=tmp_path / "data", bin_dir=tmp_path, rejoin_timeout_s=0.0)
+    pg_instance = instance(data_dir=program_dir / "data", bin_dir=program_dir, rejoin_timeout_s=0.0)
     pg_instance.data_dir.mkdir()
     for name in ("pg_rewind", "pg_basebackup"):
-        (tmp_path / name).write_text("#!/bin/sh\ncase $* in *--progress*) echo '1/9 kB (11%) copied';; esac\n")
-        (tmp_path / name).chmod(0o755)
+        (program_dir / name).write_text("#!/bin/sh\ncase $* in *--progress*) echo '1/9 kB (11%) copied';; esac\n")
+        (program_dir / name).chmod(0o755)
     extensions = []
 
     class RecordingAction(mode):  # type: ignore[valid-type, misc]

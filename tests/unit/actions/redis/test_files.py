@@ -23,7 +23,7 @@ from actions.redis.files import (
     seal,
 )
 from actions.redis.process import Process, recorded_process
-from tests.plugins.left_out import left_out
+from tests.features import MOUNT_NAMESPACE, require_mount_namespace
 
 
 @pytest.mark.parametrize(
@@ -67,11 +67,9 @@ def test_bind_mounted_file_is_sealed_in_place(tmp_path: Path) -> None:
     """A container's redis.conf is often a bind mount, which a rename cannot replace."""
     file = tmp_path / "redis.conf"
     file.write_bytes(b"# caf\xe9\nreplicaof 192.0.2.1 6379\nport 1\n# much that is no longer there afterwards")
-    unshare = ["/usr/bin/unshare", "--mount", *(() if os.geteuid() == 0 else ("--map-root-user",))]
-    if subprocess.run([*unshare, "true"], check=False, capture_output=True, timeout=240).returncode:
-        left_out("no mount namespaces: a file that is a mount point", "run the tests as root of the host")
+    require_mount_namespace()
     script = ["sh", "-c", 'mount --bind "$4" "$4" && exec "$@"', "sh", sys.executable, "-c", SEAL_SCRIPT, str(file)]
-    subprocess.run([*unshare, *script], check=True, timeout=240, cwd=Path(__file__).parents[4])
+    subprocess.run([*MOUNT_NAMESPACE, *script], check=True, timeout=240, cwd=Path(__file__).parents[4])
     assert file.read_bytes() == b"# caf\xe9\nport 1\n# much that is no longer there afterwards\nreplicaof 127.0.0.1 0\n"
     assert [path.name for path in tmp_path.iterdir()] == ["redis.conf"]
 

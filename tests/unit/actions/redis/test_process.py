@@ -19,9 +19,9 @@ Run = Callable[[str], subprocess.Popen[bytes]]
 
 
 @pytest.fixture
-def run(tmp_path: Path) -> Iterator[Run]:
+def run(tmp_path: Path, program_dir: Path) -> Iterator[Run]:
     """A function that starts a program named redis-server in the data directory, with the given process title."""
-    program = tmp_path / "redis-server"
+    program = program_dir / "redis-server"
     shutil.copy("/bin/sleep", program)
     (tmp_path / "data").mkdir()
     with ExitStack() as stack:
@@ -54,9 +54,9 @@ def test_server_is_found_by_its_working_directory_and_forks_are_ignored(tmp_path
     eventually(lambda: processes_of(tmp_path) == (), what="a zombie counts as exited")
 
 
-def test_another_users_shell_is_ignored_but_another_users_server_is_found(tmp_path: Path) -> None:
+def test_another_users_shell_is_ignored_but_another_users_server_is_found(tmp_path: Path, program_dir: Path) -> None:
     directory = tmp_path if os.geteuid() == 0 else Path("/usr")
-    program = tmp_path / "redis-server"
+    program = program_dir / "redis-server"
     shutil.copy("/bin/sleep", program)
     if directory == tmp_path:
         set_path_owner(tmp_path, 65534)

@@ -39,25 +39,13 @@ PROGRAMS = {
 }
 
 
-@contextmanager
-def fake_bin_dir(**programs: str) -> Iterator[Path]:
-    """Yield a directory of shell scripts that imitate the Postgres programs."""
-    directory = make_server_dir("q-unit-")
-    for name, text in {**PROGRAMS, **programs}.items():
-        (directory / name).write_text(f"#!/bin/sh\n{text}\n")
-        (directory / name).chmod(0o755)
-    try:
-        yield directory
-    finally:
-        for file in directory.iterdir():
-            file.unlink()
-        directory.rmdir()
-
-
 @pytest.fixture
-def bin_dir() -> Iterator[Path]:
-    with fake_bin_dir() as directory:
-        yield directory
+def bin_dir(program_dir: Path) -> Path:
+    """A directory of shell scripts that imitate the Postgres programs."""
+    for name, text in PROGRAMS.items():
+        (program_dir / name).write_text(f"#!/bin/sh\n{text}\n")
+        (program_dir / name).chmod(0o755)
+    return program_dir
 
 
 @pytest.fixture
@@ -111,14 +99,14 @@ def test_pypi_bin_dir_is_none_if_the_package_is_not_installed() -> None:
     assert pypi_bin_dir("pginstall-of-no-version") is None
 
 
-def test_installation_that_the_server_user_cannot_access_is_copied(tmp_path: Path) -> None:
-    install = tmp_path / "site-packages" / "pg" / "pginstall"
+def test_installation_that_the_server_user_cannot_access_is_copied(program_dir: Path) -> None:
+    install = program_dir / "site-packages" / "pg" / "pginstall"
     (install / "bin").mkdir(parents=True)
     (install / "bin" / "postgres").write_text("#!/bin/sh\ncat ../../pg.libs/words 2>/dev/null; exit 0\n")
     (install / "bin" / "postgres").chmod(0o755)
-    (tmp_path / "site-packages" / "pg.libs").mkdir()
-    (tmp_path / "site-packages" / "pg.libs" / "words").write_text("x")
-    tmp_path.chmod(0o700)
+    (program_dir / "site-packages" / "pg.libs").mkdir()
+    (program_dir / "site-packages" / "pg.libs" / "words").write_text("x")
+    program_dir.chmod(0o700)
     usable = usable_bin_dir.__wrapped__(install / "bin")
     if OS_USER is None:
         assert usable == install / "bin"

@@ -39,13 +39,13 @@ def used_port() -> Iterator[int]:
 
 
 @pytest.fixture
-def host_dir(tmp_path: Path) -> Path:
+def host_dir(program_dir: Path) -> Path:
     """Return a directory that has the programs and data directory that a member needs."""
-    (tmp_path / "bin").mkdir()
-    (tmp_path / "data").mkdir()
+    (program_dir / "bin").mkdir()
+    (program_dir / "data").mkdir()
     for program in ("pg_ctl", "pg_controldata", "pg_rewind", "pg_basebackup"):
-        (tmp_path / "bin" / program).touch(0o700)
-    return tmp_path
+        (program_dir / "bin" / program).touch(0o700)
+    return program_dir
 
 
 async def problems(directory: Path, api: str = "127.0.0.1:65000", hook: str = "/bin/sh", extra: str = "") -> list[tuple[str, str]]:
@@ -114,19 +114,19 @@ async def test_unwritable_directories_are_reported(host_dir: Path, monkeypatch: 
     assert await problems(host_dir) == [("agent_directories", "info"), ("data_directory", "info")]
 
 
-async def test_valkey_server_is_accepted_in_place_of_redis_server(tmp_path: Path) -> None:
-    (tmp_path / "data").mkdir()
-    (tmp_path / "redis.conf").touch()
+async def test_valkey_server_is_accepted_in_place_of_redis_server(program_dir: Path) -> None:
+    (program_dir / "data").mkdir()
+    (program_dir / "redis.conf").touch()
     text = f"""\
-coordination: {{local: {{path: {tmp_path}/store}}}}
-state_dir: {tmp_path}/state
+coordination: {{local: {{path: {program_dir}/store}}}}
+state_dir: {program_dir}/state
 nodes: {{r1: {{api: "127.0.0.1:65000"}}}}
 groups:
   g:
     engine: redis
     members: {{r1: {{}}}}
-    redis: {{data_dir: {tmp_path}/data, config_file: {tmp_path}/redis.conf, bin_dir: {tmp_path}}}
+    redis: {{data_dir: {program_dir}/data, config_file: {program_dir}/redis.conf, bin_dir: {program_dir}}}
 """
     assert [result.name for result in await failures(parse(text, "f", {}), "r1", "host_setup")] == ["server_programs"]
-    (tmp_path / "valkey-server").touch(0o700)
+    (program_dir / "valkey-server").touch(0o700)
     assert await failures(parse(text, "f", {}), "r1", "host_setup") == []

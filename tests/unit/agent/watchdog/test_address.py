@@ -34,11 +34,13 @@ def test_netlink_delete_message_has_the_expected_bytes() -> None:
     assert len(ipv6) == struct.unpack_from("=I", ipv6)[0] == 16 + 8 + 2 * 20
 
 
-@pytest.mark.parametrize(
-    ("text", "is_local"), [("127.0.0.1/8", True), ("::1/128", True), ("192.0.2.77/24", False), ("2001:db8::7/64", False), ("none", False)]
-)
-def test_address_assigned_to_this_host_is_detected(text: str, is_local: bool) -> None:
-    assert is_assigned(text) is is_local
+def test_address_assigned_to_this_host_is_detected(loopback_address: str) -> None:
+    assert is_assigned(f"{loopback_address}/{128 if ':' in loopback_address else 8}") is True
+
+
+@pytest.mark.parametrize("text", ["192.0.2.77/24", "2001:db8::7/64", "none"])
+def test_other_address_is_not_detected(text: str) -> None:
+    assert is_assigned(text) is False
 
 
 @pytest.mark.parametrize(("text", "flags"), [("192.0.2.100/24", ()), ("192.0.2.100/32", ()), ("2001:db8::100/64", ("nodad",))])

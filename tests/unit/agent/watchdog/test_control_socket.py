@@ -31,7 +31,7 @@ from agent.watchdog.protocol import (
     decode_reply,
     encode,
 )
-from tests.plugins.left_out import left_out
+from tests.features import require_root
 from tests.polling import WAIT_LIMIT_S
 
 
@@ -169,8 +169,7 @@ def test_connection_from_another_user_is_refused(server: SocketServer, monkeypat
 
 
 def test_peer_credentials_from_the_kernel_identify_another_user() -> None:
-    if os.geteuid() != 0:
-        left_out("no root: whether the kernel names another user at the watchdog's socket", "run the tests as root")
+    require_root()
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(dir="/tmp")))
         directory.chmod(0o755)

@@ -61,6 +61,7 @@ def at(seconds: float) -> Moment:
     return Moment(int(seconds * NANOSECONDS), int(seconds * NANOSECONDS))
 
 
+@pytest.mark.smoke
 def test_ioctl_numbers_match_the_kernel_header() -> None:
     if not HEADER.exists():
         left_out("no kernel headers: the numbers of the ioctls are not compared", "install linux-libc-dev")

@@ -25,7 +25,7 @@ from agent.watchdog.deadline import Target, TargetKind
 from agent.watchdog.evidence import is_writable
 from agent.watchdog.process import kill_tree, service_pids, start_ticks
 from agent.watchdog.targets import can_kill
-from tests.plugins.left_out import left_out
+from tests.features import require_mounts, require_root
 from tests.polling import WAIT_LIMIT_S
 from tests.unit.actions.examples import instance
 
@@ -113,8 +113,7 @@ def test_hidden_service_has_not_exited(tmp_path):
     ids=["in a container", "cannot inspect", "cannot signal"],
 )
 def test_root_claims_to_fence_another_user_exactly_if_it_can(tmp_path, capabilities, expected):
-    if os.geteuid() != 0:
-        left_out("no root: another user's processes", "run the tests as root")
+    require_root()
     with subprocess.Popen(["/bin/cat"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, cwd=tmp_path, user=NOBODY, group=NOBODY) as process:
         os.write(process.stdin.fileno(), b"\n")
         assert process.stdout.readline()
@@ -147,10 +146,9 @@ except PermissionError:
 
 @pytest.mark.smoke
 def test_servers_that_hidepid_conceals_are_unknown(tmp_path):
+    require_mounts()
     script = 'mount -t proc -o hidepid=ptraceable proc /proc && exec setpriv --inh-caps=-all --bounding-set=-sys_ptrace "$@"'
     wrapper = ["/usr/bin/unshare", "--mount", "sh", "-c", script, "-"]
-    if subprocess.run([*wrapper, "true"], check=False, capture_output=True, timeout=WAIT_LIMIT_S).returncode:
-        left_out("no mount namespaces: /proc with hidepid", "run the tests as root of the host")
     with hidden_process(tmp_path, "postgres", "postgres") as pid, socket.create_server(("127.0.0.1", 0)) as listener:
         (tmp_path / "postmaster.pid").write_text(f"{pid}\n")
         command = [*wrapper, sys.executable, "-c", WITH_HIDEPID, tmp_path, str(listener.getsockname()[1])]

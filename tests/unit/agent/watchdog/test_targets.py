@@ -13,8 +13,7 @@ from agent.watchdog import targets
 from agent.watchdog.deadline import Target, TargetKind
 from agent.watchdog.process import start_ticks
 from agent.watchdog.targets import ROLE_FILE, is_active, kill_target, pids_of
-from tests.lab.faults.cgroups import _own_cgroup
-from tests.plugins.left_out import left_out
+from tests.features import require_cgroup
 from tests.polling import eventually
 
 UID = os.getuid()
@@ -31,12 +30,8 @@ def sleeper(tmp_path: Path) -> Iterator[subprocess.Popen[bytes]]:
 
 @pytest.fixture
 def cgroup() -> Iterator[Path]:
-    own_cgroup = _own_cgroup("cgroup2", "")
-    path = Path("/nowhere") if own_cgroup is None else own_cgroup / f"quorate-test-{os.getpid()}"
-    try:
-        path.mkdir()
-    except OSError:
-        left_out("a cgroup of version 2 cannot be made here", "run as root on Linux")
+    path = require_cgroup() / f"quorate-test-{os.getpid()}"
+    path.mkdir()
     yield path
     eventually(lambda: not (path / "cgroup.procs").read_text(encoding="ascii"))
     (path / "below").rmdir()
@@ -81,6 +76,7 @@ def test_process_in_the_role_file_is_found_in_any_working_directory(tmp_path: Pa
     assert is_active(target) is False
 
 
+@pytest.mark.smoke
 def test_cgroup_is_killed_including_its_children(cgroup: Path, sleeper: subprocess.Popen[bytes]) -> None:
     child = cgroup / "below"
     child.mkdir()

@@ -8,8 +8,8 @@ import pytest
 from agent.web.local_peer import find_uid, is_loopback, uid_of_peer
 
 
-def connected(family: socket.AddressFamily, host: str) -> tuple[socket.socket, socket.socket]:
-    with socket.socket(family, socket.SOCK_STREAM) as listener:
+def connected(host: str) -> tuple[socket.socket, socket.socket]:
+    with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET) as listener:
         listener.bind((host, 0))
         listener.listen(1)
         client = socket.create_connection(listener.getsockname()[:2], timeout=5)
@@ -17,16 +17,15 @@ def connected(family: socket.AddressFamily, host: str) -> tuple[socket.socket, s
     return client, server
 
 
-@pytest.mark.parametrize(("family", "host"), [(socket.AF_INET, "127.0.0.1"), (socket.AF_INET6, "::1")])
-async def test_uid_of_the_peer_socket_is_found(family: socket.AddressFamily, host: str) -> None:
-    client, server = connected(family, host)
+async def test_uid_of_the_peer_socket_is_found(loopback_address: str) -> None:
+    client, server = connected(loopback_address)
     with client, server:
         assert find_uid(server.getpeername()[:2], server.getsockname()[:2]) == os.getuid()
         assert await uid_of_peer(server.getpeername()[:2], server.getsockname()[:2]) == os.getuid()
 
 
 def test_ipv4_mapped_ipv6_addresses_are_unwrapped() -> None:
-    client, server = connected(socket.AF_INET, "127.0.0.1")
+    client, server = connected("127.0.0.1")
     with client, server:
         peer = server.getpeername()
         local = server.getsockname()
@@ -35,7 +34,7 @@ def test_ipv4_mapped_ipv6_addresses_are_unwrapped() -> None:
 
 def test_closed_connection_has_no_uid() -> None:
     """The kernel reports it as UID 0, and a client that closes at once must not be treated as root."""
-    client, server = connected(socket.AF_INET, "127.0.0.1")
+    client, server = connected("127.0.0.1")
     with server:
         peer = server.getpeername()
         local = server.getsockname()

@@ -16,7 +16,6 @@ from agent.coordination.consul.coordinator import ConsulCoordinator
 from agent.coordination.consul.requests import create_session, session_exists
 from agent.coordination.consul.sessions import NAME_PREFIX, Sessions
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
-from agent.toolkit.system.machine import machine_id
 from agent.toolkit.system.processes import ProcessIdentity, current_process
 from tests.lab.servers.consul.consul import ConsulCluster, loopback_cluster
 from tests.plugins.left_out import require_part
@@ -27,6 +26,7 @@ from tests.unit.agent.coordination.scripted_server import HANG, Reply, scripted_
 pytestmark = pytest.mark.slow
 
 NAME = "quorate-pg-pg1"
+MACHINE = "0123456789abcdef0123456789abcdef"
 TIMEOUT_S = 5.0
 CREATED = Reply(body='{"ID": "s1"}')
 EMPTY_LIST = Reply(body="[]")
@@ -36,6 +36,12 @@ EMPTY_LIST = Reply(body="[]")
 def cluster() -> Iterator[ConsulCluster]:
     with loopback_cluster(require_part("Consul"), servers=1) as started_cluster:
         yield started_cluster
+
+
+@pytest.fixture(autouse=True)
+def machine_id(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Many containers have none."""
+    monkeypatch.setattr(consul_session, "machine_id", lambda: MACHINE)
 
 
 Connect = Callable[..., Awaitable[tuple[ConsulClient, Sessions]]]
@@ -56,8 +62,8 @@ async def connect() -> AsyncIterator[Connect]:
         await client.close()
 
 
-def session_name(name: str = NAME, machine: str | None = None, nonce: str = "n1", process: ProcessIdentity | None = None) -> str:
-    return NAME_PREFIX + json.dumps([name, machine_id() if machine is None else machine, nonce, *astuple(process or current_process())])
+def session_name(name: str = NAME, machine: str = MACHINE, nonce: str = "n1", process: ProcessIdentity | None = None) -> str:
+    return NAME_PREFIX + json.dumps([name, machine, nonce, *astuple(process or current_process())])
 
 
 DEAD_PROCESS = replace(current_process(), started=current_process().started - 1)
@@ -75,15 +81,15 @@ async def test_a_session_has_no_lock_delay_and_depends_on_no_check(cluster: Cons
 @pytest.mark.parametrize(
     ("existing_name", "is_destroyed"),
     [
-        (session_name(), True),  # created by this client, but the response was lost
-        (session_name(process=DEAD_PROCESS), True),
-        (session_name(process=replace(current_process(), boot="another boot")), True),
-        (session_name(nonce="n2"), False),  # belongs to another client in this process
-        (session_name(process=replace(current_process(), namespace="another")), False),  # its liveness cannot be determined
-        (session_name(machine="another machine", process=DEAD_PROCESS), False),
-        (session_name(machine="", process=DEAD_PROCESS), False),
-        (session_name("quorate-pg-pg2", process=DEAD_PROCESS), False),
-        (session_name(process=DEAD_PROCESS).removeprefix(NAME_PREFIX), False),
+        pytest.param(session_name(), True, id="this client's, but the response was lost"),
+        pytest.param(session_name(process=DEAD_PROCESS), True, id="a dead process"),
+        pytest.param(session_name(process=replace(current_process(), boot="another boot")), True, id="another boot"),
+        pytest.param(session_name(nonce="n2"), False, id="another client in this process"),
+        pytest.param(session_name(process=replace(current_process(), namespace="another")), False, id="unknown liveness"),
+        pytest.param(session_name(machine="another machine", process=DEAD_PROCESS), False, id="another machine"),
+        pytest.param(session_name(machine="", process=DEAD_PROCESS), False, id="no machine id"),
+        pytest.param(session_name("quorate-pg-pg2", process=DEAD_PROCESS), False, id="another node"),
+        pytest.param(session_name(process=DEAD_PROCESS).removeprefix(NAME_PREFIX), False, id="no prefix"),
         (NAME_PREFIX + "[]", False),
         (NAME_PREFIX + "{", False),
         (NAME_PREFIX + "7", False),

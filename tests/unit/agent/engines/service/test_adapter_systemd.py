@@ -34,16 +34,16 @@ esac
 
 
 @pytest.fixture
-def make_adapter(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[[], ServiceAdapter]]:
+def make_adapter(program_dir: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[[], ServiceAdapter]]:
     """Yield a factory of adapters. Each call represents a restart of the agent."""
-    systemctl = tmp_path / "systemctl"
-    systemctl.write_text(SYSTEMCTL.format(here=tmp_path), encoding="ascii")
+    systemctl = program_dir / "systemctl"
+    systemctl.write_text(SYSTEMCTL.format(here=program_dir), encoding="ascii")
     systemctl.chmod(0o755)
-    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
-    (tmp_path / "own").mkdir()
+    monkeypatch.setenv("PATH", str(program_dir), prepend=os.pathsep)
+    (program_dir / "own").mkdir()
     section = ServiceSection.model_validate({"runs": "leader", "unit": "job.service", "start_timeout": 5.0, "stop_timeout": 5.0})
-    target = Target(str(tmp_path / "own"), os.getuid(), 0.5, kind=TargetKind.FOLDER.value)
-    yield lambda: ServiceAdapter(section, target, tmp_path / "g.leads", SystemClock())
+    target = Target(str(program_dir / "own"), os.getuid(), 0.5, kind=TargetKind.FOLDER.value)
+    yield lambda: ServiceAdapter(section, target, program_dir / "g.leads", SystemClock())
     kill_target(target)
 
 
@@ -57,55 +57,59 @@ async def interrupt_start(service: ServiceAdapter, directory: Path) -> None:
 
 
 async def test_interrupted_start_counts_as_down_only_after_systemd_cancels_the_job(
-    tmp_path: Path, make_adapter: Callable[[], ServiceAdapter]
+    program_dir: Path, make_adapter: Callable[[], ServiceAdapter]
 ) -> None:
     service = make_adapter()
-    await interrupt_start(service, tmp_path)
+    await interrupt_start(service, program_dir)
     for adapter in (service, make_adapter()):
         assert (await adapter.read(1.0)).state is ServiceState.CRASHED, "there is no process, but one may still start"
-    (tmp_path / "denied").touch()
+    (program_dir / "denied").touch()
     with pytest.raises(ActionError, match="systemctl exited with code 1"):
         await service.fence(GUARD)
     assert (await service.read(1.0)).state is ServiceState.CRASHED
-    (tmp_path / "denied").unlink()
+    (program_dir / "denied").unlink()
     await service.fence(GUARD)
-    assert not (tmp_path / "job").exists()
+    assert not (program_dir / "job").exists()
     for adapter in (service, make_adapter()):
         assert (await adapter.read(1.0)).state is ServiceState.DOWN
 
 
-async def test_clean_stop_also_cancels_the_pending_start_job(tmp_path: Path, make_adapter: Callable[[], ServiceAdapter]) -> None:
-    await interrupt_start(make_adapter(), tmp_path)
+async def test_clean_stop_also_cancels_the_pending_start_job(program_dir: Path, make_adapter: Callable[[], ServiceAdapter]) -> None:
+    await interrupt_start(make_adapter(), program_dir)
     after_restart = make_adapter()
     assert await after_restart.stop(GUARD) is not None
     assert (await after_restart.read(1.0)).state is ServiceState.DOWN
 
 
-async def test_fence_after_a_successful_start_does_not_call_systemctl(tmp_path: Path, make_adapter: Callable[[], ServiceAdapter]) -> None:
+async def test_fence_after_a_successful_start_does_not_call_systemctl(
+    program_dir: Path, make_adapter: Callable[[], ServiceAdapter]
+) -> None:
     service = make_adapter()
     await service.promote(None, (), GUARD)
     for adapter in (service, make_adapter()):
         assert (await adapter.read(1.0)).state is ServiceState.PRIMARY
-    systemctl_calls = (tmp_path / "asked").read_text(encoding="ascii")
+    systemctl_calls = (program_dir / "asked").read_text(encoding="ascii")
     await make_adapter().fence(GUARD)
-    assert (tmp_path / "asked").read_text(encoding="ascii") == systemctl_calls
+    assert (program_dir / "asked").read_text(encoding="ascii") == systemctl_calls
 
 
 async def test_fence_succeeds_if_systemd_denied_the_start_and_also_denies_the_stop(
-    tmp_path: Path, make_adapter: Callable[[], ServiceAdapter]
+    program_dir: Path, make_adapter: Callable[[], ServiceAdapter]
 ) -> None:
     service = make_adapter()
-    (tmp_path / "denied").touch()
+    (program_dir / "denied").touch()
     with pytest.raises(ActionError, match="systemctl exited with code 4"):
         await service.promote(None, (), GUARD)
     await service.fence(GUARD)
     assert (await service.read(1.0)).state is ServiceState.DOWN
 
 
-async def test_fence_succeeds_if_systemd_was_unreachable_at_the_start(tmp_path: Path, make_adapter: Callable[[], ServiceAdapter]) -> None:
+async def test_fence_succeeds_if_systemd_was_unreachable_at_the_start(
+    program_dir: Path, make_adapter: Callable[[], ServiceAdapter]
+) -> None:
     """Regression test: every fence waited for a confirmation from systemd that never came, so the lease could not be released."""
     service = make_adapter()
-    (tmp_path / "systemctl").write_text("#!/bin/sh\nexit 1\n", encoding="ascii")
+    (program_dir / "systemctl").write_text("#!/bin/sh\nexit 1\n", encoding="ascii")
     with pytest.raises(ActionError, match="systemd is not responding"):
         await service.promote(None, (), GUARD)
     await service.fence(GUARD)

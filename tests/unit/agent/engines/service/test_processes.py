@@ -59,21 +59,21 @@ UNIT_PROPERTIES = {"LoadState": "loaded", "ControlGroup": "", "Slice": "jobs-nig
     ],
 )
 async def test_unit_that_cannot_be_fenced_never_becomes_a_standby(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, properties: dict[str, str], euid: int, message: str
+    program_dir: Path, monkeypatch: pytest.MonkeyPatch, properties: dict[str, str], euid: int, message: str
 ) -> None:
-    systemctl = tmp_path / "systemctl"
+    systemctl = program_dir / "systemctl"
     systemctl.write_text(
         "#!/bin/sh\n" + "".join(f"echo {key}={value}\n" for key, value in {**UNIT_PROPERTIES, **properties}.items()), encoding="ascii"
     )
     systemctl.chmod(0o755)
-    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+    monkeypatch.setenv("PATH", str(program_dir), prepend=os.pathsep)
     monkeypatch.setattr(os, "geteuid", lambda: euid)
     monkeypatch.setattr("agent.watchdog.process_access._has", lambda *_: euid == 0)
     section = ServiceSection.model_validate({"runs": "leader", "unit": "job.service"})
     target = target_of(section, 0.5)
     assert target is not None
     assert target.data_dir.endswith("/jobs.slice/jobs-night.slice/job.service")
-    service = ServiceAdapter(section, target, tmp_path / "g.leads", SystemClock())
+    service = ServiceAdapter(section, target, program_dir / "g.leads", SystemClock())
     with pytest.raises(ActionError, match=message) if message else contextlib.nullcontext():
         await service.start(GUARD)
     status = await service.read(1.0)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -11,12 +10,11 @@ from pathlib import Path
 import pytest
 
 from agent.toolkit.system.capabilities import CAP_NET_ADMIN
-from tests.plugins.left_out import left_out
+from tests.features import USER_NAMESPACE, require_user_namespace
 
 pytestmark = pytest.mark.slow
 
 ROOT = Path(__file__).parents[5]
-NAMESPACE = ("unshare", "--user", "--map-user=1000", "--map-group=1000", "--keep-caps")
 NET_ADMIN = 1 << CAP_NET_ADMIN
 NET_RAW = 1 << 13
 PROGRAM = """
@@ -43,9 +41,10 @@ json.dump(seen, sys.stdout)
 
 @pytest.mark.smoke
 def test_children_inherit_only_capabilities_that_are_explicitly_passed_on() -> None:
-    if shutil.which("unshare") is None or subprocess.run([*NAMESPACE, "true"], capture_output=True, check=False).returncode != 0:
-        left_out("no user namespaces: whether children inherit capabilities", "allow unprivileged user namespaces, or run as root")
-    process = subprocess.run([*NAMESPACE, sys.executable, "-c", PROGRAM], cwd=ROOT, capture_output=True, text=True, timeout=240, check=True)
+    require_user_namespace()
+    process = subprocess.run(
+        [*USER_NAMESPACE, sys.executable, "-c", PROGRAM], cwd=ROOT, capture_output=True, text=True, timeout=240, check=True
+    )
     capability_sets = json.loads(process.stdout)
     assert capability_sets["before"]["CapAmb"] & NET_ADMIN  # otherwise this test proves nothing
     assert capability_sets["own"]["CapAmb"] == 0

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import subprocess
 import sys
 from pathlib import Path
@@ -10,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from agent.toolkit.system.priority import NICENESS
+from tests.features import require_high_priority
 from tests.plugins.left_out import left_out
 
 pytestmark = pytest.mark.smoke
@@ -42,10 +42,8 @@ def niceness(before: str) -> list[int]:
 
 
 @pytest.fixture(autouse=True)
-def require_priority_privilege() -> None:
-    process = subprocess.run([sys.executable, "-S", "-c", f"import os; os.nice({NICENESS})"], capture_output=True, timeout=240, check=False)
-    if process.returncode != 0 or os.geteuid() != 0:
-        left_out("this user may not raise the priority of a process", "run as root")
+def privileged() -> None:
+    require_high_priority()
 
 
 RESET_PRIORITY = "os.setpriority(os.PRIO_PROCESS, 0, 0)"

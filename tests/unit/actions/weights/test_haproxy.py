@@ -1,6 +1,8 @@
 import asyncio
+import contextlib
 import csv
 
+import aiohttp
 import pytest
 
 from actions.base import ActionError
@@ -93,6 +95,29 @@ async def test_each_failed_request_is_counted_once(haproxy, sides, fault, path):
         await asyncio.gather(*(answers(f"{haproxy.clients}/{path}", 1) for _ in range(5)))
         await eventually_async(lambda: is_idle(proxy))
         assert (await proxy.counters(None)).sides["green"] == Counters(count, count)
+
+
+async def test_request_that_is_dropped_on_a_reused_connection_is_counted(haproxy, sides):
+    """HAProxy closes the client's connection without a response. A client does not repeat a POST."""
+    proxy = weights_of(haproxy)
+    await proxy.update({"blue": 0, "green": 100})
+    sides["green"].fault = "drops"
+    sides["green"].every = 2
+    async with browser() as session:
+        for _ in range(10):
+            with contextlib.suppress(aiohttp.ClientError):
+                await (await session.post(haproxy.clients)).read()
+    await eventually_async(lambda: is_idle(proxy))
+    assert (await proxy.counters(None)).sides["green"] == Counters(10, 5)
+
+
+async def test_websocket_that_ends_is_no_error(haproxy):
+    proxy = weights_of(haproxy)
+    await proxy.update({"blue": 0, "green": 100})
+    async with browser() as session, session.ws_connect(f"{haproxy.clients}/ws"):
+        assert (await proxy.counters(None)).sides["green"] == Counters(1)
+    await eventually_async(lambda: is_idle(proxy))
+    assert (await proxy.counters(None)).sides["green"] == Counters(1)
 
 
 async def is_idle(proxy):

@@ -19,10 +19,11 @@ def totals_after(*rows):
         pytest.param({"stot": 10, "hrsp_2xx": 10, "eresp": 10, "cli_abrt": 2, "srv_abrt": 8}, (10, 10), id="3.0: broken off"),
         pytest.param({"stot": 10, "eresp": 20}, (10, 10), id="3.0: closed before the header"),
         pytest.param({"stot": 19, "hrsp_2xx": 10, "eresp": 9, "srv_abrt": 9}, (19, 9), id="3.0: closed a reused connection"),
+        pytest.param({"stot": 19, "hrsp_2xx": 10}, (19, 9), id="2.6: closed a reused connection"),
         pytest.param({"stot": 10, "hrsp_2xx": 10, "cli_abrt": 10}, (10, 10), id="3.0: stalled"),
         pytest.param({"stot": 10, "hrsp_2xx": 10, "srv_abrt": 10}, (10, 10), id="2.6: stalled"),
         pytest.param({"stot": 10, "hrsp_2xx": 10, "eresp": 10}, (10, 10), id="malformed body"),
-        pytest.param({"stot": 30, "econ": 10}, (10, 10), id="refused, with two retries"),
+        pytest.param({"stot": 30, "econ": 10, "wretr": 20}, (10, 10), id="refused, with two retries"),
         pytest.param({"stot": 10, "cli_abrt": 10}, (10, 10), id="the client gave up"),
     ],
 )

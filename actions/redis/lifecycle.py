@@ -33,7 +33,8 @@ from agent.toolkit.threads import in_thread
 KILL_BUDGET_S = 5.0
 _LOG_PREFIX = re.compile(r"^\d+:\w \d+ \w+ \d+ [\d:.]+ [-.*#] ")
 """The prefix of each line in the Redis log."""
-_QUOTED_LINE = ">>> "
+_REJECTED_SETTING = re.compile(r">>> '([a-z][a-z._-]*)[\s']")
+"""Redis quotes the line of the configuration that it rejects. Only its first word may be repeated, because the rest can be a password."""
 
 
 class StartFailed(ActionError):
@@ -138,10 +139,10 @@ def _modified_ns(log: Path) -> int:
 
 
 def _last_line(path: Path) -> str:
-    """Return the last message, preceded by the line of the configuration that Redis quotes before it, if any."""
+    """Return the last message, preceded by the name of the setting that it is about, if any."""
     *earlier, last = (_LOG_PREFIX.sub("", line) for line in last_lines(path) or ["nothing was logged"])
-    if earlier and earlier[-1].startswith(_QUOTED_LINE):
-        return f"{earlier[-1].removeprefix(_QUOTED_LINE)}: {last}"
+    if earlier and (setting := _REJECTED_SETTING.match(earlier[-1])):
+        return f'setting "{setting[1]}": {last}'
     return last
 
 

@@ -351,11 +351,15 @@ async def test_replica_is_killed_if_its_stop_times_out(redis1: RedisMember) -> N
     assert await redis1.do(Stop(redis1.instance)) is None
 
 
-async def test_invalid_configuration_file_is_reported(redis1: RedisMember) -> None:
+@pytest.mark.parametrize(
+    ("setting", "cause"), [("no-such-setting", "Bad directive|Module Configuration detected"), ("requirepass", "wrong number of arguments")]
+)
+async def test_invalid_configuration_file_is_reported_without_the_value(redis1: RedisMember, setting: str, cause: str) -> None:
     with redis1.instance.config_file.open("a") as file:
-        file.write("no-such-setting 1\n")
-    with pytest.raises(ActionError, match=r"failed to start: 'no-such-setting 1': (Bad directive|Module Configuration detected)"):
+        file.write(f"{setting} secret words\n")
+    with pytest.raises(ActionError, match=f'failed to start: setting "{setting}": ({cause})') as error:
         await Start(redis1.instance).apply(redis1.guard)
+    assert "secret" not in str(error.value)
 
 
 async def test_leftover_child_process_must_be_fenced_before_a_start(redis1: RedisMember) -> None:

@@ -148,18 +148,25 @@ async def test_update_interrupted_at_any_write_is_completed_by_the_next(harness:
 
 async def test_clients_are_served_throughout_updates(harness: ProxyHarness) -> None:
     ended = threading.Event()
+    answers: list[bool] = []
 
-    def poll() -> list[bool]:
-        answers = [harness.is_serving()]
+    def poll() -> None:
         while not ended.is_set():
             answers.append(harness.is_serving())
-        return answers
+
+    async def wait_for_an_answer() -> None:
+        count = len(answers)
+        await eventually_async(lambda: len(answers) > count or polling.done())
 
     polling = asyncio.ensure_future(asyncio.to_thread(poll))
-    for node in ("pg2", "pg1") * 5:
-        await point_to(harness, node)
-    ended.set()
-    answers = await polling
+    try:
+        await wait_for_an_answer()
+        for node in ("pg2", "pg1") * 5:
+            await point_to(harness, node)
+            await wait_for_an_answer()
+    finally:
+        ended.set()
+        await polling
     assert len(answers) > 10
     assert all(answers), f"{answers.count(False)} of {len(answers)} were not served"
 

@@ -17,6 +17,10 @@ from tests.servers.one_process import OneProcess
 BACKEND = "app"
 CONFIG = """\
 global
+  # By default, both follow the machine: a thread for each core, and memory for each file that may be opened.
+  nbthread 2
+  maxconn 4000
+  no strict-limits
 {extra}
   stats socket {folder}/admin.sock mode 600 level admin
   stats socket ipv4@127.0.0.1:{admin_port} level admin

@@ -12,12 +12,12 @@ from tests.polling import WAIT_LIMIT_S
 HARD_LIMIT = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
 
 
-@pytest.mark.parametrize("hard", [512, HARD_LIMIT])
+@pytest.mark.parametrize("hard", [128, HARD_LIMIT])
 def test_soft_limit_is_raised_to_that_of_the_units_or_to_the_hard_limit(hard: int) -> None:
     code = f"""
 import resource
 from agent.toolkit.system.open_files import open_files_limit, raise_open_files_limit
-resource.setrlimit(resource.RLIMIT_NOFILE, (256, {hard}))
+resource.setrlimit(resource.RLIMIT_NOFILE, (64, {hard}))
 raise_open_files_limit()
 print(open_files_limit())
 """

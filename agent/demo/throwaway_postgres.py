@@ -35,6 +35,9 @@ from agent.watchdog.process_access import NoProcessAccess, inspect, require_acce
 
 OS_USER: str | None = "nobody" if os.geteuid() == 0 else None
 """The system user that runs Postgres, or None for the current user."""
+PG_CTL_TIMEOUT_S = 120
+"""A new standby first syncs each of its files, which can take a minute on a slow disk."""
+PROGRAM_TIMEOUT_S = PG_CTL_TIMEOUT_S + 30
 
 PASSWORDS: Mapping[str, str] = {
     "quorate": "quorate-pw",
@@ -305,14 +308,27 @@ class PostgresServer:
         options = f"-c config_file={self.config_file}"
         mode = "-w" if wait else "-W"
         try:
-            self.run("pg_ctl", "start", mode, "-t", "30", "-s", "-D", str(self.data_dir), "-l", str(self.log_file), "-o", options)
+            self.run(
+                "pg_ctl",
+                "start",
+                mode,
+                "-t",
+                str(PG_CTL_TIMEOUT_S),
+                "-s",
+                "-D",
+                str(self.data_dir),
+                "-l",
+                str(self.log_file),
+                "-o",
+                options,
+            )
         except PostgresFailed as error:
             raise PostgresFailed(f"{error}\n{self.log()[-2000:]}") from error
 
     def stop(self, mode: str = "fast") -> None:
         """Stop the server with pg_ctl (mode smart, fast or immediate) and wait. Do nothing if it is not running."""
         if self.pid() is not None:
-            self.run("pg_ctl", "stop", "-w", "-t", "30", "-s", "-m", mode, "-D", str(self.data_dir))
+            self.run("pg_ctl", "stop", "-w", "-t", str(PG_CTL_TIMEOUT_S), "-s", "-m", mode, "-D", str(self.data_dir))
 
     def kill(self) -> None:
         """Send SIGKILL to all of the server's processes and wait until they are gone.
@@ -375,7 +391,12 @@ class PostgresServer:
         return self.log_file.read_text(encoding="utf-8", errors="replace") if self.log_file.exists() else ""
 
     def run(
-        self, program: str, *arguments: str, text: str = "", environment: Mapping[str, str] | None = None, timeout_s: float = 60.0
+        self,
+        program: str,
+        *arguments: str,
+        text: str = "",
+        environment: Mapping[str, str] | None = None,
+        timeout_s: float = PROGRAM_TIMEOUT_S,
     ) -> str:
         """Run a Postgres program as the server's user and return its output. Raises PostgresFailed with that output if it fails."""
         child_env = (

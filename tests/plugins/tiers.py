@@ -1,4 +1,4 @@
-"""Selects the tests of a run, and their number of workers.
+"""Selects the tests of a run, their number of workers, and the directory for the default tier's temporary files.
 
 A bare `pytest` runs the default tier, as `make test` does. `--smoke` and `--shard NAME` select the others. A file or directory below tests/
 that is named without any of these runs all its tests.
@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import os
 import re
+import tempfile
 from itertools import chain, groupby, islice
 from pathlib import Path
 
 import pytest
 
+from tests.scratch import DEFAULT_TIER_BYTES, is_slow, scratch_base
 from tests.shards import SHARDS, shard_of
 
 TESTS = Path(__file__).resolve().parents[1]
@@ -41,7 +43,10 @@ def pytest_cmdline_main(config: pytest.Config) -> None:
         workers = 1
         option.markexpr = "smoke"
     elif option.default or is_bare:
+        tempfile.tempdir = scratch_base(DEFAULT_TIER_BYTES)
         workers = min(MAX_WORKERS, WORKERS_PER_CORE * len(os.sched_getaffinity(0)))
+        if not hasattr(config, "workerinput") and is_slow(tempfile.tempdir):
+            workers = 1
         option.default = True
         option.markexpr = f"{DEFAULT_TESTS} and ({option.markexpr})" if option.markexpr else DEFAULT_TESTS
         option.ignore = [*(option.ignore or ()), str(TESTS / "tidy")]

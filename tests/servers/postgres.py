@@ -31,10 +31,9 @@ from agent.demo.throwaway_postgres import *  # noqa: F403 - the same names, for 
 from agent.demo.throwaway_postgres import OS_USER, PostgresFailed, chown_to_os_user, find_bin_dir, pypi_bin_dir, usable_bin_dir, wait_until
 from tests.features import require_postgres_tls
 from tests.polling import WAIT_LIMIT_S
+from tests.scratch import ALL_TIERS_BYTES, MEMORY, scratch_base
 from tests.servers.ownership import chown_tree
 
-MIN_FREE_BYTES = 8 << 30
-"""The free memory that the servers of all concurrent tests need."""
 WITHOUT_SPARE_DATABASES = (
     "UPDATE pg_database SET datistemplate = false WHERE datname IN ('template0', 'template1')",
     "DROP DATABASE template0",
@@ -60,12 +59,8 @@ def major_version(bin_dir: Path) -> str:
 
 @functools.cache
 def server_base_dir() -> str:
-    """Return /dev/shm if it has enough space, or else /tmp.
-
-    On a disk, a test that copies data spends two thirds of its time waiting, and delays the fsyncs of all other tests.
-    """
-    memory = "/dev/shm"
-    return memory if os.access(memory, os.W_OK) and shutil.disk_usage(memory).free > MIN_FREE_BYTES else "/tmp"
+    """Return the directory for servers' data. The default tier has chosen it for all temporary files."""
+    return tempfile.tempdir if tempfile.tempdir == MEMORY else scratch_base(ALL_TIERS_BYTES)
 
 
 def make_server_dir(prefix: str = "q-pg-") -> Path:

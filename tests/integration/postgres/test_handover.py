@@ -6,6 +6,7 @@ import asyncio
 import os
 import signal
 from collections.abc import AsyncIterator
+from dataclasses import replace
 
 import pytest
 
@@ -41,7 +42,7 @@ async def test_stop_leaves_the_last_processes_only_of_a_sealed_primary(primary: 
     if is_sealed:
         seal(primary.server.data_dir)
     logger = identify_process(freeze(primary, "logger"))
-    stop = StopForHandover(primary.instance, primary.session)
+    stop = StopForHandover(replace(primary.instance, stop_timeout_s=WAIT_LIMIT_S), primary.session)
     assert (await stop.apply(primary.guard)).state is ControlState.SHUT_DOWN
     assert (logger in stop.exiting, logger.pid in primary.server.processes()) == (is_sealed, is_sealed)
     await finish_exit(stop.exiting)

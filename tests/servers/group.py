@@ -123,7 +123,7 @@ class TestGroup:
 
     async def status(self, name: str) -> GroupStatus | None:
         document = await client.fetch_status(self.cluster.api[name])
-        return document.groups[0] if document is not None and document.groups else None
+        return next((group for group in (document.groups if document else ()) if group.name == GROUP), None)
 
     async def has_started(self) -> bool:
         """Return whether every agent responds. Fail if an agent or a watchdog keeps exiting."""

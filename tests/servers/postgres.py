@@ -99,6 +99,12 @@ class PostgresServer(throwaway_postgres.PostgresServer):
         """Run SQL with a longer timeout than the demo's. A large INSERT that usually takes seconds can take a minute on a busy machine."""
         return super().psql(sql, user=user, timeout_s=timeout_s)
 
+    def stop(self, mode: str = "fast") -> None:
+        """Also wait until the postmaster has exited. pg_ctl returns once it has removed its lock file."""
+        postmaster = self.pid()
+        super().stop(mode)
+        wait_until(lambda: postmaster not in self.processes(), "the postmaster has exited", WAIT_LIMIT_S)
+
     def signal_postmaster(self, number: signal.Signals) -> None:
         """Signal only the postmaster. SIGSTOP makes it hang, and SIGKILL makes it crash, after which its children exit."""
         if (pid := self.pid()) is not None:

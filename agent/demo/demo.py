@@ -22,6 +22,7 @@ from actions.workload.postgres import servers_of
 from actions.workload.writer import Writer
 from agent.demo import client
 from agent.demo.cluster import GROUP, MEMBERS, Cluster
+from agent.demo.disk_speed import is_slow
 from agent.demo.throwaway_postgres import find_bin_dir, pypi_bin_dir, usable_bin_dir
 from agent.demo.timeline import Step, StepEvent, Timeline, follow_events
 from agent.toolkit.clock import SystemClock
@@ -39,7 +40,9 @@ WARM_UP_S = 2.0
 FAILOVER_TIMEOUT_S = 60.0
 REJOIN_TIMEOUT_S = 60.0
 COOL_DOWN_S = 0.5
-NEEDED_SPACE_MIB = {"/tmp": 300, "/dev/shm": 2}  # noqa: S108 - for the three servers, and for initdb
+DISK = "/tmp"  # noqa: S108 - short, for the sockets
+MEMORY = "/dev/shm"  # noqa: S108
+NEEDED_SPACE_MIB = {DISK: 300, MEMORY: 2}  # for the three servers, and for initdb
 
 
 class DemoFailed(QuorateError):
@@ -92,7 +95,7 @@ async def demo(pg_bin: Path | None, *, watch: bool, output: str) -> DemoResult:
     """Run the demo once, and clean up whatever the outcome."""
     try:
         _require_space()
-        cluster = Cluster(bin_dir_for(pg_bin), lambda line: print_progress(f"… {line}"))
+        cluster = Cluster(bin_dir_for(pg_bin), lambda line: print_progress(f"… {line}"), _parent_directory())
         try:
             return await _run(cluster, watch=watch, output=output)
         except (DemoFailed, client.NotReady) as error:
@@ -109,6 +112,18 @@ def _require_space() -> None:
             raise DemoFailed(
                 f"the demo needs {needed_mib} MiB in {directory}, which has {free_mib} MiB free. Free space there, or enlarge it"
             )
+
+
+def _parent_directory() -> str:
+    """Return where the demo keeps its files. All three servers and the coordinator share that file system."""
+    if not is_slow(DISK, SystemClock()):
+        return DISK
+    needed_mib = sum(NEEDED_SPACE_MIB.values())
+    if Path(MEMORY).is_dir() and shutil.disk_usage(MEMORY).free >> 20 >= needed_mib:
+        print_progress(f"… the disk of {DISK} is slow, so the demo uses {MEMORY}")
+        return MEMORY
+    print_progress(f"… the disk of {DISK} is slow. If the demo fails, provide {needed_mib} MiB in {MEMORY}")
+    return DISK
 
 
 async def _wait_for_start(cluster: Cluster) -> str:

@@ -14,7 +14,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.scratch import DEFAULT_TIER_BYTES, is_slow, scratch_base
+from agent.demo.disk_speed import is_slow
+from agent.toolkit.clock import SystemClock
+from tests.scratch import DEFAULT_TIER_BYTES, scratch_base
 from tests.shards import SHARDS, shard_of
 
 TESTS = Path(__file__).resolve().parents[1]
@@ -45,7 +47,7 @@ def pytest_cmdline_main(config: pytest.Config) -> None:
     elif option.default or is_bare:
         tempfile.tempdir = scratch_base(DEFAULT_TIER_BYTES)
         workers = min(MAX_WORKERS, WORKERS_PER_CORE * len(os.sched_getaffinity(0)))
-        if not hasattr(config, "workerinput") and is_slow(tempfile.tempdir):
+        if not hasattr(config, "workerinput") and is_slow(tempfile.tempdir, SystemClock()):
             workers = 1
         option.default = True
         option.markexpr = f"{DEFAULT_TESTS} and ({option.markexpr})" if option.markexpr else DEFAULT_TESTS

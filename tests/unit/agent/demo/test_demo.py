@@ -7,6 +7,7 @@ import subprocess
 import sys
 from collections.abc import Callable
 from pathlib import Path
+from types import SimpleNamespace
 from typing import cast
 
 import pytest
@@ -19,6 +20,7 @@ from agent.demo.demo import DemoFailed, DemoResult, bin_dir_for, demo, print_pro
 from agent.demo.timeline import Step, StepEvent, Timeline
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import QuorateError, UsageError
+from agent.toolkit.waiting import cancel_and_wait
 from tests.polling import eventually_async
 
 ROOT = Path(__file__).parents[4]
@@ -105,8 +107,9 @@ def test_step_is_formatted_with_its_time_since_the_kill() -> None:
 class FakeCluster:
     """A cluster without servers that records the calls that it receives."""
 
-    def __init__(self, bin_dir: Path, progress: Callable[[str], None]) -> None:
+    def __init__(self, bin_dir: Path, progress: Callable[[str], None], parent: str = "") -> None:
         self.bin_dir = bin_dir
+        self.parent = parent
         self.api = dict.fromkeys(MEMBERS, "127.0.0.1:1")
         self.calls = ["taken up"]
         self.error: Exception | None = None
@@ -136,6 +139,18 @@ def fake_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
     clusters.clear()
     monkeypatch.setattr(demo_module, "Cluster", FakeCluster)
     monkeypatch.setattr(demo_module, "bin_dir_for", lambda pg_bin: pg_bin)
+    monkeypatch.setattr(demo_module, "is_slow", lambda *_: False)
+
+
+@pytest.mark.usefixtures("fake_cluster")
+@pytest.mark.parametrize(("is_slow", "memory_mib", "parent"), [(False, 1000, "/tmp"), (True, 1000, "/dev/shm"), (True, 64, "/tmp")])
+async def test_files_go_into_memory_if_the_disk_is_slow_and_they_fit(monkeypatch, is_slow, memory_mib, parent) -> None:
+    monkeypatch.setattr(demo_module, "is_slow", lambda *_: is_slow)
+    monkeypatch.setattr("shutil.disk_usage", lambda path: SimpleNamespace(free=(memory_mib if path == "/dev/shm" else 1000) << 20))
+    task = asyncio.create_task(demo(None, watch=False, output="table"))
+    await eventually_async(lambda: clusters)
+    await cancel_and_wait(task)
+    assert clusters[0].parent == parent
 
 
 @pytest.mark.usefixtures("fake_cluster")

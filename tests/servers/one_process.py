@@ -21,18 +21,21 @@ STOP_TIMEOUT_S = 15.0
 LOG_TAIL_LENGTH = 3000
 
 
-def wait_for_startup(is_ready: Callable[[], T], process: subprocess.Popen[bytes], log_file: Path) -> T:
-    """Return the first true result of `is_ready`. Fail with the end of the log as soon as the process exits, or after the time limit."""
+def wait_for_startup(is_ready: Callable[[], T], process: subprocess.Popen[bytes] | None, log_file: Path) -> T:
+    """Return the first true result of `is_ready`. Fail with the end of the log as soon as the process exits, or after the time limit.
+
+    `process` is None for a server that a host of the lab runs, which is not a child of this process.
+    """
 
     def poll() -> T:
-        assert process.poll() is None, f"exited with status {process.returncode}"
+        assert process is None or process.poll() is None, f"exited with status {process.returncode}"
         return is_ready()
 
     try:
         return eventually(poll, what="it is ready")
     except AssertionError as error:
         log = log_file.read_text(encoding="utf-8", errors="replace")[-LOG_TAIL_LENGTH:]
-        raise AssertionError(f"{process.args[0]} did not start: {error}\n{log}") from None
+        raise AssertionError(f"the server did not start: {error}\n---- {log_file}\n{log}") from None
 
 
 class OneProcess:
@@ -60,7 +63,6 @@ class OneProcess:
             self._process = subprocess.Popen(arguments, stdin=subprocess.DEVNULL, stdout=log, stderr=log, user=user)
 
     def wait_for_startup(self, is_ready: Callable[[], T]) -> T:
-        assert self._process is not None
         return wait_for_startup(is_ready, self._process, self.log_file)
 
     def freeze(self) -> None:

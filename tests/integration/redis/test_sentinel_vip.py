@@ -143,7 +143,7 @@ def running_lab(scripts: str = "") -> Iterator[Lab]:
         script.chmod(0o755)
         for name in hosts:
             lab.start_redis(name, None if name == "r1" else "r1")
-            lab.start_sentinel(name, scripts.format(folder=network.directory) if name == "r1" else "")
+            lab.start_sentinel(name, scripts.format(folder=script.parent) if name == "r1" else "")
         eventually(lab.is_settled, 60, "the Sentinels know each other and the replicas")
         for name, host in hosts.items():
             host.start_unit("agent", lab.agent_command(name, "agent"), network.directory / f"{name}.log", {"PYTHONPATH": str(ROOT)})

@@ -23,10 +23,15 @@ fi
 case $condition in
     container)  # a minimal Debian 13 with Docker's default capabilities, without ::1, and with /tmp mounted noexec; needs debootstrap
         root=$directory/root
-        mirror=$(env -C "$repository" python3 -c 'from tests.install.debian import host_mirrors; print(host_mirrors()[0])')
-        debootstrap --variant=minbase --include=git,make,python3-venv,ca-certificates trixie "$root" "$mirror" > "$directory/log" ||
-            { tail "$directory/log" >&2; exit 1; }
-        rm -r "$root"/var/lib/apt/lists/*
+        env -C "$repository" python3 - "$root" <<'END'
+import sys
+from pathlib import Path
+from tests.install.debian import host_mirrors, make_tree
+
+root = Path(sys.argv[1])
+make_tree(root, "trixie", "git", "make", "python3-venv", "ca-certificates")
+(root / "etc/apt/sources.list").write_text(f"deb {host_mirrors()[0]} trixie main\n")
+END
         cp --parents --dereference /etc/resolv.conf /etc/hosts /etc/ssl/certs/ca-certificates.crt "$root"
         echo "::1 localhost" >> "$root/etc/hosts"  # Docker writes this even where IPv6 is disabled
         mv "$home" "$root/home/user"

@@ -1,6 +1,7 @@
 """The features of the machine that some tests need. Each function tries one out, and skips the running test if it is missing.
 
-A default test that calls one is also marked `smoke`, so that CI runs it where the feature exists. Programs are in tests/install/needs.py.
+A default test that needs a feature that CI's container lacks is also marked `smoke`, so that CI still runs it. Programs are in
+tests/install/needs.py.
 """
 
 from __future__ import annotations

@@ -39,7 +39,10 @@ def test_an_open_request_counts_only_when_it_fails_however_many_failed_before():
 
 
 def test_an_interim_response_hides_no_failure():
-    assert totals_after({"stot": 10, "hrsp_1xx": 10, "scur": 10}, {"stot": 10, "hrsp_1xx": 10, "eresp": 10}).errors == 10
+    waiting = {"stot": 10, "hrsp_1xx": 10, "scur": 10}
+    failed = {"stot": 10, "hrsp_1xx": 10, "eresp": 10}
+    assert totals_after(waiting, failed).errors == 10
+    assert totals_after(waiting, failed | {"stot": 15, "hrsp_2xx": 5, "cli_abrt": 5}).errors == 15
 
 
 def test_totals_continue_across_a_reload():

@@ -213,7 +213,7 @@ class Groups:
         previous = await loop.context.persistent_state.note_shared_settings(runtime_state.group.shared_settings)
         runtime_state.previous_shared_settings = (previous,) if previous else ()
         await loop.start()
-        return None if runtime_state.fences.suspended else runtime_state.fences.armed_deadline
+        return None if runtime_state.fences.paused else runtime_state.fences.armed_deadline
 
     async def _await_first_renewal(self, loop: GroupLoop, inherited_deadline: Instant | None) -> None:
         """Wait until the first lease renewal has given the watchdog, the kernel fence and the VIPs a new deadline.

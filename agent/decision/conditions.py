@@ -182,7 +182,7 @@ def must_request_promises(ctx: Context) -> bool:
         or must_let_lease_expire(ctx)
     ):
         return False
-    if ctx.is_lease_suspended and ctx.is_watchdog_disarmed:
+    if ctx.is_lease_paused and ctx.is_watchdog_disarmed:
         return False  # in a pause, a deadline matters only while the watchdog is still armed
     is_due = held_lease.last_round_at is None or holder_elapsed_s(held_lease.last_round_at, ctx.now) >= ctx.group.renew_s
     return is_due and is_renewal_late(ctx) and not safeguards.promotion_failure_cause(ctx)
@@ -259,7 +259,7 @@ def _is_covered_by_watchdog(ctx: Context) -> bool:
     fences = ctx.view.fences
     is_armed = fences.armed_deadline is not None and not has_passed(fences.armed_deadline, ctx.now)
     is_superseded = fences.armed_epoch is not None and fences.armed_epoch < ctx.view.highest_epoch
-    return fences.watchdog_alive and (is_armed or fences.suspended) and not is_superseded
+    return fences.watchdog_alive and (is_armed or fences.paused) and not is_superseded
 
 
 def must_stop_for_bootstrap(ctx: Context) -> bool:
@@ -574,7 +574,7 @@ def must_seal(ctx: Context) -> bool:
     is_unsealed = (
         ctx.is_fence_required(FenceLayer.SEAL) and ctx.has_valid_lease and not ctx.view.service.sealed and ctx.may_try(SealService)
     )
-    return is_unsealed and not is_under_operator_control(ctx) and (ctx.state is ServiceState.PRIMARY or ctx.is_lease_suspended)
+    return is_unsealed and not is_under_operator_control(ctx) and (ctx.state is ServiceState.PRIMARY or ctx.is_lease_paused)
 
 
 def is_under_operator_control(ctx: Context) -> bool:
@@ -585,7 +585,7 @@ def is_under_operator_control(ctx: Context) -> bool:
     """
     request = ctx.pause_intent
     is_resuming = request is not None and request.kind is IntentKind.RESUME and not safeguards.resume_refusal(ctx)
-    return ctx.is_lease_suspended and is_paused(ctx) and not is_resuming and has_durable_data(ctx.engine)
+    return ctx.is_lease_paused and is_paused(ctx) and not is_resuming and has_durable_data(ctx.engine)
 
 
 def may_unseal(ctx: Context) -> bool:

@@ -52,7 +52,7 @@ MEMORY_INDEPENDENT_PROPERTIES = frozenset(
         "is_coordinator_unreachable",
         "is_expired",
         "is_holder_by_record",
-        "is_lease_suspended",
+        "is_lease_paused",
         "is_led_by_other",
         "is_member",
         "is_past_deadline",
@@ -134,8 +134,8 @@ class Context:
         """Return the time until which this node may act as the leader: the lease's deadline, or the watchdog's if that is earlier."""
         lease_deadline = None if self.held_lease is None else self.held_lease.deadline
         if (
-            self.held_lease is None or lease_deadline is None or self.is_lease_suspended
-        ):  # in a pause, the watchdog's deadline is suspended too
+            self.held_lease is None or lease_deadline is None or self.is_lease_paused
+        ):  # in a pause, the watchdog's deadline does not apply either
             return lease_deadline
         armed_deadline = self.view.fences.armed_deadline
         if (
@@ -147,14 +147,14 @@ class Context:
         return lease_deadline
 
     @once
-    def is_lease_suspended(self) -> bool:
+    def is_lease_paused(self) -> bool:
         """Return whether this node's lease is certainly paused, so that it does not expire for any node, including this one."""
         return self.held_lease is not None and self.held_lease.stays_paused
 
     @property
     def is_watchdog_disarmed(self) -> bool:
-        """Return whether the watchdog is suspended for a pause, or the group does not require one."""
-        return self.view.fences.suspended or not self.is_fence_required(FenceLayer.WATCHDOG)
+        """Return whether the watchdog is paused, or the group does not require one."""
+        return self.view.fences.paused or not self.is_fence_required(FenceLayer.WATCHDOG)
 
     @once
     def is_before_deadline(self) -> bool:
@@ -164,7 +164,7 @@ class Context:
     @once
     def has_valid_lease(self) -> bool:
         """Return whether this node holds the lease, and the lease is either unexpired or paused."""
-        return self.is_before_deadline or self.is_lease_suspended
+        return self.is_before_deadline or self.is_lease_paused
 
     @once
     def is_past_deadline(self) -> bool:
@@ -276,7 +276,7 @@ class Context:
         if not self.is_fence_required(FenceLayer.WATCHDOG):
             return True
         fences = self.view.fences
-        is_enforcing = fences.watchdog_alive and not fences.suspended
+        is_enforcing = fences.watchdog_alive and not fences.paused
         return is_enforcing and self.held_lease is not None and fences.armed_epoch == self.held_lease.epoch
 
     @property

@@ -299,8 +299,8 @@ class FenceView:
     armed_deadline: Instant | None = None
     watchdog_refusal: str = ""
     """Why the watchdog refused the last deadline, or empty if it accepted it."""
-    suspended: bool = False
-    """Whether the watchdog's deadline is suspended for a pause, so that the agent can be stopped without the service being fenced."""
+    paused: bool = field(default=False, metadata={"stored_as": "suspended"})
+    """Whether the watchdog's deadline is paused, so that the agent can be stopped without the service being fenced."""
     kernel_epoch: int | None = None
     """The epoch for which the kernel fence opens the service's port, as read back from the kernel."""
     kernel_problem: str = ""

@@ -35,7 +35,7 @@ class LeaseExpiry:
         """Record an iteration, and describe the last expiry, or return "" if there was none within RETENTION_S."""
         runtime_state = self._context.runtime_state
         held_lease = runtime_state.held_lease
-        deadline = None if runtime_state.fences.suspended else self._context.effective_deadline
+        deadline = None if runtime_state.fences.paused else self._context.effective_deadline
         self._late_s += max(0.0, holder_elapsed_s(due_at, now))
         previous = self._running
         self._running = None

@@ -462,7 +462,7 @@ class GroupLoop:
         fences = self._runtime_state.fences
         deadline = fences.armed_deadline
         now = self._clock.now()
-        if deadline is None or fences.suspended or has_passed(deadline, now) or not persistent_state.is_from_this_boot:
+        if deadline is None or fences.paused or has_passed(deadline, now) or not persistent_state.is_from_this_boot:
             return
         held_lease = restored_lease(persistent_state.state.kept_records, runtime_state.node, deadline, now)
         is_current_epoch = held_lease is not None and held_lease.epoch == fences.armed_epoch == runtime_state.highest_seen.epoch
@@ -482,8 +482,8 @@ class GroupLoop:
         )
         if not is_from_previous_run or fences.armed_epoch != record.epoch or fences.armed_deadline is None:
             return
-        is_suspended = record.paused and fences.suspended
-        if has_passed(fences.armed_deadline, self._clock.now()) and not is_suspended:
+        is_paused = record.paused and fences.paused
+        if has_passed(fences.armed_deadline, self._clock.now()) and not is_paused:
             return
         runtime_state.held_lease = HeldLease(
             record,
@@ -711,7 +711,7 @@ class GroupLoop:
         self._has_had_watchdog = True
         if armed is not None:
             runtime_state.fences = replace(runtime_state.fences, armed_epoch=armed.epoch, armed_deadline=armed.deadline)
-        runtime_state.fences = replace(runtime_state.fences, suspended=armed is not None and armed.paused)
+        runtime_state.fences = replace(runtime_state.fences, paused=armed is not None and armed.paused)
 
     async def _adopt_port(self) -> None:
         """Make the kernel fence match the watchdog's state.
@@ -722,7 +722,7 @@ class GroupLoop:
         fences = self._runtime_state.fences
         if kernel is None:
             return
-        if fences.suspended or (self._runtime_state.is_unmanaged_primary and fences.armed_epoch is None):
+        if fences.paused or (self._runtime_state.is_unmanaged_primary and fences.armed_epoch is None):
             await kernel.open_permanently()
         elif fences.armed_epoch is not None and fences.armed_deadline is not None:
             await kernel.arm(fences.armed_epoch, fences.armed_deadline)
@@ -737,8 +737,8 @@ class GroupLoop:
 
         A watchdog that has only started later than the agent does not count as restarted.
         """
-        was_suspended = self._runtime_state.fences.suspended
+        was_paused = self._runtime_state.fences.paused
         restarted_at = self._clock.now() if self._has_had_watchdog else None
-        self._runtime_state.fences = FenceView(frozenset(), suspended=was_suspended, watchdog_restarted_at=restarted_at)
+        self._runtime_state.fences = FenceView(frozenset(), paused=was_paused, watchdog_restarted_at=restarted_at)
         await self._adopt_fences()
         self.wake()

@@ -140,14 +140,10 @@ def lease_remaining_s(view: View, now: Instant) -> float | None:
     """Return how long this node may still act as leader, or None if it has no lease with a deadline.
 
     This is the time until the lease's deadline or the deadline that the watchdog has acknowledged, whichever is earlier. During a pause it
-    is always the full ttl, because the lease does not expire and the watchdog's countdown is suspended.
+    is always the full ttl, because the lease does not expire and the watchdog's countdown is paused.
     """
     held_lease = view.held_lease
-    if (
-        held_lease is not None
-        and held_lease.stays_paused
-        and (view.fences.suspended or FenceLayer.WATCHDOG not in view.group.required_fences)
-    ):
+    if held_lease is not None and held_lease.stays_paused and (view.fences.paused or FenceLayer.WATCHDOG not in view.group.required_fences):
         return held_lease.record.terms.ttl_s
     if held_lease is None or held_lease.deadline is None:
         return None

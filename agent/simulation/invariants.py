@@ -319,7 +319,7 @@ class Invariants:
         """
         for host in self._cluster.members:
             state = host.watchdog.state
-            has_no_expiry = state is None or state.suspended or self._paused_holder == host.name
+            has_no_expiry = state is None or state.paused or self._paused_holder == host.name
             if not host.vip.is_assigned or not host.is_running or has_no_expiry:
                 host.vip_overdue_since_s = None
                 continue

@@ -62,7 +62,7 @@ class HostWatchdog:
         self._is_provisional = False
         if previous is not None:
             self.state = GroupState(previous.target)
-            if previous.deadline is not None and previous.suspended:
+            if previous.deadline is not None and previous.paused:
                 self.state = rules.restore_pause(self.state, previous.deadline)
             elif previous.deadline is not None and not previous.latched and not was_provisional:
                 self.state = rules.restore_deadline(self.state, previous.deadline, self.now())
@@ -184,10 +184,10 @@ class HostWatchdog:
             self._schedule_deadline_check()
         return result
 
-    def suspend(self, epoch: int) -> GroupState | Refusal:
+    def pause(self, epoch: int) -> GroupState | Refusal:
         if self.state is None:
             return Refusal.UNKNOWN_GROUP
-        result = rules.suspend(self.state, epoch, self.now())
+        result = rules.pause(self.state, epoch, self.now())
         if not isinstance(result, Refusal):
             self.state = result
         return result
@@ -258,16 +258,16 @@ class WatchdogConnection:
         state = self._watchdog.state
         if state is None or state.latched or state.deadline is None:
             return None
-        return Armed(state.deadline.epoch, Instant(*state.deadline.at), state.deadline.nonce, state.suspended)
+        return Armed(state.deadline.epoch, Instant(*state.deadline.at), state.deadline.nonce, state.paused)
 
     async def hand_over(self, group: str, epoch: int, deadline: Instant, nonce: str, timeout_s: float) -> Armed:  # noqa: ARG002
         await self._send(timeout_s)
         self._raise_if_refused(self._watchdog.hand_over(Deadline(epoch, Moment(deadline.boot_ns, deadline.raw_ns), nonce)))
         return Armed(epoch, deadline, nonce)
 
-    async def suspend(self, group: str, epoch: int) -> None:  # noqa: ARG002
+    async def pause(self, group: str, epoch: int) -> None:  # noqa: ARG002
         await self._send(TIMEOUT_S)
-        self._raise_if_refused(self._watchdog.suspend(epoch))
+        self._raise_if_refused(self._watchdog.pause(epoch))
 
     async def release(self, group: str) -> None:  # noqa: ARG002
         await self._send(TIMEOUT_S)

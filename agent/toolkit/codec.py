@@ -69,14 +69,14 @@ def _stored_name(kind: Any) -> str:
 
 
 def _dataclass_writer(kind: Any) -> Writer:
-    names = _field_names(kind)
+    keys = tuple(_stored_keys(kind).items())
     tag = {CLASS_KEY: _stored_name(kind)} if _is_tagged(kind) else {}
 
     def write(value: object) -> Json:
         fields: dict[str, Json] = {**tag}
-        for name in names:
+        for name, key in keys:
             item = getattr(value, name)
-            fields[name] = item if type(item) in PLAIN_TYPES else to_json(item)
+            fields[key] = item if type(item) in PLAIN_TYPES else to_json(item)
         return fields
 
     return write
@@ -272,14 +272,15 @@ def _read_dataclass(kind: Any, raw: object) -> Any:
         raise _Mismatch(f"{_format_value(raw)} is not a valid {kind.__name__}")
     kind = _class_of(kind, raw)
     values: dict[str, Any] = {}
+    keys = _stored_keys(kind)
     for name, (reader, is_required) in _field_readers(kind).items():
-        if name in raw:
+        if (key := keys[name]) in raw:
             try:
-                values[name] = reader(raw[name])
+                values[name] = reader(raw[key])
             except _Mismatch as mismatch:
-                raise mismatch.with_parent(f".{name}") from None
+                raise mismatch.with_parent(f".{key}") from None
         elif is_required:
-            raise _Mismatch(f"{kind.__name__} requires this field", f".{name}")
+            raise _Mismatch(f"{kind.__name__} requires this field", f".{key}")
     return kind(**values)
 
 
@@ -306,8 +307,9 @@ def _is_tagged(kind: Any) -> bool:
 
 
 @cache
-def _field_names(kind: Any) -> tuple[str, ...]:
-    return tuple(field.name for field in dataclasses.fields(kind))
+def _stored_keys(kind: Any) -> Mapping[str, str]:
+    """Return the key under which each field is stored. A renamed field keeps its old name in the metadata `stored_as`."""
+    return {field.name: field.metadata.get("stored_as", field.name) for field in dataclasses.fields(kind)}
 
 
 @cache

@@ -72,7 +72,7 @@ class GroupState(NamedTuple):
     deadline: Deadline | None = None
     latched: bool = False
     """Whether the deadline has passed or a fence was requested, and the service is not yet proven fenced."""
-    suspended: bool = False
+    paused: bool = False
     """Whether `deadline`'s epoch is paused. Until it is armed again, the deadline does not expire and the service is not held."""
 
 
@@ -108,17 +108,17 @@ def remaining_ns(at: Moment, now: Moment) -> int:
 
 def is_valid(state: GroupState, now: Moment) -> bool:
     """Return whether the service may be writable now under a deadline that has not passed."""
-    return state.deadline is not None and not state.latched and not state.suspended and not has_passed(state.deadline.at, now)
+    return state.deadline is not None and not state.latched and not state.paused and not has_passed(state.deadline.at, now)
 
 
 def is_due(state: GroupState, now: Moment) -> bool:
     """Return whether an armed deadline has passed and has not been latched yet."""
-    return state.deadline is not None and not state.latched and not state.suspended and has_passed(state.deadline.at, now)
+    return state.deadline is not None and not state.latched and not state.paused and has_passed(state.deadline.at, now)
 
 
 def must_hold(state: GroupState, now: Moment) -> bool:
     """Return whether the service must be fenced if it is writable, because there is neither a valid deadline nor a pause."""
-    return not state.suspended and not is_valid(state, now)
+    return not state.paused and not is_valid(state, now)
 
 
 def expire(state: GroupState, now: Moment) -> GroupState:
@@ -134,12 +134,12 @@ def begin_fence(state: GroupState) -> GroupState:
 
     This is used when the agent requests a fence, or a service without a deadline is found writable.
     """
-    return state._replace(deadline=None, latched=True, suspended=False)
+    return state._replace(deadline=None, latched=True, paused=False)
 
 
 def mark_fenced(state: GroupState) -> GroupState:
     """Clear the latch and the deadline, once all of the service's processes were seen to be gone."""
-    return state._replace(deadline=None, latched=False, suspended=False)
+    return state._replace(deadline=None, latched=False, paused=False)
 
 
 def needs_proof(state: GroupState, epoch: int) -> bool:
@@ -178,7 +178,7 @@ def arm(state: GroupState, new: Deadline, *, proven_not_writable: bool) -> Group
         return Refusal.OLDER_EPOCH
     if not proven_not_writable:
         return Refusal.NOT_PROVEN
-    return state._replace(highest_epoch=new.epoch, deadline=new, suspended=False)
+    return state._replace(highest_epoch=new.epoch, deadline=new, paused=False)
 
 
 def adopt(state: GroupState, first: Deadline, now: Moment) -> GroupState | Refusal:
@@ -205,11 +205,11 @@ def extend(state: GroupState, new: Deadline) -> GroupState | Refusal:
         return Refusal.NOT_ARMED
     if new.at.boot_ns < old.at.boot_ns or new.at.raw_ns < old.at.raw_ns:
         return Refusal.BACKWARDS
-    return state._replace(deadline=new, suspended=False)
+    return state._replace(deadline=new, paused=False)
 
 
-def suspend(state: GroupState, epoch: int, now: Moment) -> GroupState | Refusal:
-    """Return the state with this epoch's deadline suspended for a pause, or the reason for refusing.
+def pause(state: GroupState, epoch: int, now: Moment) -> GroupState | Refusal:
+    """Return the state with this epoch's deadline paused, or the reason for refusing.
 
     The pause must already be committed in the lease. Nothing is fenced until a deadline is armed again.
     """
@@ -219,12 +219,12 @@ def suspend(state: GroupState, epoch: int, now: Moment) -> GroupState | Refusal:
         return Refusal.PASSED
     if state.deadline is None or state.deadline.epoch != epoch:
         return Refusal.NOT_ARMED
-    return state._replace(suspended=True)
+    return state._replace(paused=True)
 
 
 def restore_pause(state: GroupState, stored: Deadline) -> GroupState:
     """Continue a pause that an earlier watchdog process stored during this boot. Use it only for a group that has no other state."""
-    return state._replace(highest_epoch=stored.epoch, deadline=stored, suspended=True)
+    return state._replace(highest_epoch=stored.epoch, deadline=stored, paused=True)
 
 
 def restore_deadline(state: GroupState, saved: Deadline, now: Moment) -> GroupState:
@@ -247,9 +247,9 @@ def disarm(state: GroupState, now: Moment, *, proven_not_writable: bool) -> Grou
         return Refusal.PASSED
     if not proven_not_writable:
         return Refusal.NOT_PROVEN
-    return state._replace(deadline=None, suspended=False)
+    return state._replace(deadline=None, paused=False)
 
 
 def is_idle(state: GroupState) -> bool:
     """Return whether nothing is armed, paused or being fenced, so that the target may be assigned to another group."""
-    return state.deadline is None and not state.latched and not state.suspended
+    return state.deadline is None and not state.latched and not state.paused

@@ -26,12 +26,12 @@ from agent.watchdog.protocol import (
     Fenced,
     GroupReport,
     HandOver,
+    Pause,
     Refused,
     Register,
     Release,
     Reply,
     Report,
-    Suspend,
 )
 from agent.watchdog.targets import can_kill, is_active, kill_target
 
@@ -93,7 +93,7 @@ class Guard:
     def armed_deadlines(self) -> dict[str, Deadline]:
         """Return the deadlines that a restarted watchdog may continue. A first lease that may still be refused is not among them."""
         states = ((group, watch.state) for group, watch in self._watches.items() if not watch.is_provisional)
-        return {group: state.deadline for group, state in states if state.deadline and not state.latched and not state.suspended}
+        return {group: state.deadline for group, state in states if state.deadline and not state.latched and not state.paused}
 
     def register(self, request: Register) -> Reply:
         """Start guarding a service.
@@ -157,7 +157,7 @@ class Guard:
         watch = self._watches.get(group)
         if watch is None:
             return Done()
-        if not rules.is_idle(watch.state) and (watch.state.latched or not watch.state.suspended):
+        if not rules.is_idle(watch.state) and (watch.state.latched or not watch.state.paused):
             return _refused(Refusal.NOT_PAUSED)
         return self._unregister(group)
 
@@ -208,12 +208,12 @@ class Guard:
         watch.longest_lease_ns = max(watch.longest_lease_ns if is_same_epoch else 0, rules.remaining_ns(deadline.at, read_clocks()))
         return Acknowledged(deadline.epoch, deadline.at.boot_ns, deadline.at.raw_ns, deadline.nonce)
 
-    def suspend(self, request: Suspend) -> Reply:
+    def pause(self, request: Pause) -> Reply:
         """Begin a pause. It is saved first, because a pause must survive a restart of the watchdog."""
         watch = self._watches.get(request.group)
         if watch is None:
             return _refused(Refusal.UNKNOWN_GROUP)
-        return self._apply_transition(request.group, watch, lambda: rules.suspend(watch.state, request.epoch, read_clocks()))
+        return self._apply_transition(request.group, watch, lambda: rules.pause(watch.state, request.epoch, read_clocks()))
 
     def release(self, request: Release) -> Reply:
         """Remove the deadline of a service that is proven not writable.
@@ -247,10 +247,10 @@ class Guard:
         The transition is evaluated again after the write, because the deadline may have passed meanwhile.
         """
         result = transition()
-        if isinstance(result, Refusal) or result.suspended == watch.state.suspended:
+        if isinstance(result, Refusal) or result.paused == watch.state.paused:
             return result
         pauses = {name: deadline for name, deadline in self._saved_pauses.items() if name != group}
-        if result.suspended and result.deadline is not None:
+        if result.paused and result.deadline is not None:
             pauses[group] = result.deadline
         return transition() if self._save_pauses(pauses) else Refusal.NOT_KEPT
 
@@ -307,7 +307,7 @@ class Guard:
             if rules.must_hold(watch.state, now) and not watch.state.latched:
                 self._poll_held_service(group, watch, now)
         if now.raw_ns >= self._next_save_ns:  # a fence ends a pause without waiting for the disk, so that is saved here
-            pauses = {name: watch.state.deadline for name, watch in self._watches.items() if watch.state.suspended and watch.state.deadline}
+            pauses = {name: watch.state.deadline for name, watch in self._watches.items() if watch.state.paused and watch.state.deadline}
             self._next_save_ns = 0 if self._save_pauses(pauses) else now.raw_ns + NANOSECONDS
 
     def _attempt_kill(self, group: str, watch: GuardedGroup, cause: str) -> None:
@@ -407,7 +407,7 @@ class Guard:
         for group, watch in self._watches.items():
             if watch.state.latched:
                 return f"{group} is being fenced"
-            if watch.state.deadline is not None and not watch.state.suspended and not self._is_proven_not_writable(group):
+            if watch.state.deadline is not None and not watch.state.paused and not self._is_proven_not_writable(group):
                 return f"{group} may accept writes under the lease of epoch {watch.state.deadline.epoch}"
         return ""
 
@@ -448,7 +448,7 @@ def _wait_ns(watch: GuardedGroup, now: Moment) -> int:
         return watch.fence.next_attempt_ns - now.raw_ns if watch.fence else 0
     if rules.must_hold(state, now):
         return watch.next_poll_ns - now.raw_ns
-    if state.deadline is None or state.suspended:
+    if state.deadline is None or state.paused:
         return NANOSECONDS
     tick_ns = int(state.target.fence_budget_s * NANOSECONDS / 4)
     return min(NANOSECONDS, tick_ns, rules.remaining_ns(state.deadline.at, now))
@@ -503,7 +503,7 @@ def _report(group: str, watch: GuardedGroup) -> GroupReport:
     state = watch.state
     if state.latched:
         phase = "fencing"
-    elif state.suspended:
+    elif state.paused:
         phase = "paused"
     else:
         phase = "held" if state.deadline is None else "armed"

@@ -82,8 +82,8 @@ class FenceNow(NamedTuple):
     group: str
 
 
-class Suspend(NamedTuple):
-    """Suspend fencing and the deadline until the next HandOver, because a pause of this epoch has been committed."""
+class Pause(NamedTuple):
+    """Disarm the deadline, and fence nothing until the next HandOver, because a pause of this epoch has been committed."""
 
     group: str
     epoch: int
@@ -113,7 +113,7 @@ class UseDevice(NamedTuple):
     """The time without a keepalive after which the device should reset the host. The device may choose another timeout."""
 
 
-Request = Hello | Register | HandOver | Adopt | FenceNow | Suspend | Release | Unregister | Status | UseDevice
+Request = Hello | Register | HandOver | Adopt | FenceNow | Pause | Release | Unregister | Status | UseDevice
 
 # ------------------------------------------------------------------ replies
 
@@ -192,7 +192,7 @@ _REQUESTS: dict[str, type[Request]] = {
     "hand_over": HandOver,
     "adopt": Adopt,
     "fence_now": FenceNow,
-    "suspend": Suspend,
+    "suspend": Pause,  # its name in released versions
     "release": Release,
     "unregister": Unregister,
     "status": Status,

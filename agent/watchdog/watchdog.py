@@ -30,12 +30,12 @@ from agent.watchdog.protocol import (
     Greeting,
     HandOver,
     Hello,
+    Pause,
     Refused,
     Register,
     Release,
     Reply,
     Request,
-    Suspend,
     Unregister,
     UseDevice,
 )
@@ -201,8 +201,8 @@ class Watchdog:
             return self._guard.register(request)
         if isinstance(request, Adopt):
             return self._guard.report_group(request.group)
-        if isinstance(request, Suspend):
-            return self._guard.suspend(request)
+        if isinstance(request, Pause):
+            return self._guard.pause(request)
         if isinstance(request, Release):
             return self._guard.release(request)
         if isinstance(request, Unregister):

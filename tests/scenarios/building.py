@@ -323,7 +323,7 @@ class SceneBuilder:
             armed_epoch=epoch,
             armed_deadline=deadline,
             watchdog_refusal=section.pop("refused", ""),
-            suspended=section.pop("suspended", self.record.paused and held_lease is not None),
+            paused=section.pop("paused", self.record.paused and held_lease is not None),
             kernel_epoch=section.pop("kernel_epoch", epoch if FenceLayer.KERNEL in available else None),
             kernel_problem=section.pop("kernel_problem", ""),
             watchdog_restarted_at=None if restarted == "none" else instant(restarted),

@@ -141,7 +141,7 @@ MEMBER = st.one_of(
 FENCES = any_subset(
     standing=st.sampled_from([[], ["seal", "watchdog"]]),
     watchdog_alive=st.booleans(),
-    suspended=st.booleans(),
+    paused=st.booleans(),
     armed=st.one_of(st.just("none"), st.fixed_dictionaries({"epoch": st.sampled_from(EPOCHS), "deadline": DEADLINES})),
 )
 VOTE = any_subset(down=st.booleans(), epoch=st.sampled_from(EPOCHS))

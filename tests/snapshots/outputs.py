@@ -75,7 +75,7 @@ def paused() -> View:
     view = healthy()
     assert view.held_lease is not None
     record = replace(view.held_lease.record, paused=True)
-    fences = replace(view.fences, suspended=True)
+    fences = replace(view.fences, paused=True)
     service = replace(view.service, sealed=False)
     return replace(view, lease=samples.lease(record), held_lease=replace(view.held_lease, record=record), fences=fences, service=service)
 

@@ -102,7 +102,7 @@ def _evaluate_resume(ctx: Context, intent: Intent) -> tuple[IntentOutcome, str] 
     assert ctx.record is not None
     if superseded := _superseded(ctx, intent):
         return superseded
-    if ctx.is_lease_suspended and (refusal := resume_refusal(ctx)):
+    if ctx.is_lease_paused and (refusal := resume_refusal(ctx)):
         return IntentOutcome.REFUSED, refusal
     attempts = () if ctx.held_lease is None else ctx.held_lease.attempts
     may_be_paused = ctx.record.paused or any(attempt.record.paused for attempt in attempts)

@@ -41,7 +41,7 @@ def may_be_assigned(ctx: Context) -> bool:
 
 def must_remove(ctx: Context) -> bool:
     """Return whether a VIP must be removed because this node is not the primary. In a pause, VIPs are left to the operator."""
-    if not may_be_assigned(ctx) or conditions.is_paused(ctx) or ctx.is_lease_suspended or not ctx.may_try(RemoveVips):
+    if not may_be_assigned(ctx) or conditions.is_paused(ctx) or ctx.is_lease_paused or not ctx.may_try(RemoveVips):
         return False
     if ctx.has_valid_lease:
         return ctx.state in (ServiceState.DOWN, ServiceState.STANDBY) and not ctx.in_flight(PromoteService)
@@ -84,7 +84,7 @@ def is_serving_primary(ctx: Context) -> bool:
 def is_elected(ctx: Context) -> bool:
     """Return whether this node holds the newest lease, which is valid, not paused and not being released."""
     held_lease = ctx.held_lease
-    if held_lease is None or held_lease.is_releasing or conditions.is_paused(ctx) or ctx.is_lease_suspended:
+    if held_lease is None or held_lease.is_releasing or conditions.is_paused(ctx) or ctx.is_lease_paused:
         return False
     return ctx.has_valid_lease and ctx.view.highest_epoch <= held_lease.epoch and not ctx.view.coordination.went_back
 

@@ -300,7 +300,7 @@ async def arm_fences(context: ExecutorContext) -> None:
         return
     deadline = context.effective_deadline
     has_watchdog = FenceLayer.WATCHDOG in context.runtime_state.group.required_fences
-    if context.kernel is not None and (context.runtime_state.fences.suspended if has_watchdog else _stays_paused(context)):
+    if context.kernel is not None and (context.runtime_state.fences.paused if has_watchdog else _stays_paused(context)):
         await context.kernel.open_permanently()
     elif context.kernel is not None and deadline is not None:
         await context.kernel.arm(held_lease.epoch, deadline)
@@ -308,14 +308,14 @@ async def arm_fences(context: ExecutorContext) -> None:
 
 
 async def _arm_watchdog(context: ExecutorContext, epoch: int, deadline: Instant, nonce: str) -> bool:
-    """Move the watchdog's deadline, or suspend it for a pause. Return whether it acknowledged; True if no watchdog is required."""
+    """Move the watchdog's deadline, or pause it. Return whether it acknowledged; True if no watchdog is required."""
     runtime_state = context.runtime_state
     if FenceLayer.WATCHDOG not in runtime_state.group.required_fences:
         return True
     if context.watchdog is None:
         return False
     try:
-        if can_disarm(context) and await _suspend_watchdog(context, context.watchdog, epoch):
+        if can_disarm(context) and await _pause_watchdog(context, context.watchdog, epoch):
             return True
         armed = await context.watchdog.hand_over(runtime_state.group.name, epoch, deadline, nonce, HAND_OVER_TIMEOUT_S)
     except WatchdogError as error:
@@ -327,24 +327,24 @@ async def _arm_watchdog(context: ExecutorContext, epoch: int, deadline: Instant,
         armed_epoch=armed.epoch,
         armed_deadline=armed.deadline,
         watchdog_refusal="",
-        suspended=False,
+        paused=False,
     )
     return True
 
 
-async def _suspend_watchdog(context: ExecutorContext, watchdog: Watchdog, epoch: int) -> bool:
-    """Suspend the watchdog for a pause, and return whether it accepted.
+async def _pause_watchdog(context: ExecutorContext, watchdog: Watchdog, epoch: int) -> bool:
+    """Pause the watchdog, and return whether it accepted.
 
     It may refuse because its disk is full or no deadline is armed. The caller must then send it the new deadline instead.
     """
     runtime_state = context.runtime_state
     try:
-        await watchdog.suspend(runtime_state.group.name, epoch)
+        await watchdog.pause(runtime_state.group.name, epoch)
     except WatchdogError:
-        if runtime_state.fences.suspended:
+        if runtime_state.fences.paused:
             raise
         return False
-    runtime_state.fences = replace(runtime_state.fences, watchdog_refusal="", suspended=True)
+    runtime_state.fences = replace(runtime_state.fences, watchdog_refusal="", paused=True)
     return True
 
 
@@ -369,7 +369,7 @@ def can_disarm(context: ExecutorContext) -> bool:
     renew_s = runtime_state.group.renew_s
     if held_lease is None or reading is None or not _stays_paused(context):
         return False
-    if runtime_state.fences.suspended:
+    if runtime_state.fences.paused:
         return True
     live_voters = [
         member for name, member in reading.members.items() if name in runtime_state.group.voters and is_fresh(member, renew_s, now)
@@ -389,7 +389,7 @@ def shutdown_warning(context: ExecutorContext) -> str | None:
     held_lease = context.runtime_state.held_lease
     if held_lease is None:
         return None
-    if held_lease.record.paused and runtime_state.fences.suspended:
+    if held_lease.record.paused and runtime_state.fences.paused:
         return f"this node is the leader of {runtime_state.group.name}, which is paused; no failover or fencing happens until it is resumed"
     left_s = lease_time_left_s(context) or 0.0
     return (

@@ -69,13 +69,13 @@ async def renew_vips(context: ExecutorContext) -> None:
 
 
 def vip_lifetime_s(context: ExecutorContext) -> float | None:
-    """Return the time left of this node's lease, or None while a pause suspends it. Raises ActionTooLate if the lease has ended."""
+    """Return the time left of this node's lease, or None during a pause. Raises ActionTooLate if the lease has ended."""
     runtime_state = context.runtime_state
     held_lease = context.runtime_state.held_lease
     if held_lease is None or runtime_state.highest_seen.epoch > held_lease.epoch:
         raise ActionTooLate("this node no longer holds the lease")
     stays_paused = held_lease.record.paused and all(attempt.record.paused for attempt in held_lease.attempts)
-    if stays_paused and (runtime_state.fences.suspended or FenceLayer.WATCHDOG not in runtime_state.group.required_fences):
+    if stays_paused and (runtime_state.fences.paused or FenceLayer.WATCHDOG not in runtime_state.group.required_fences):
         return None
     deadline = context.effective_deadline
     now = context.clock.now()

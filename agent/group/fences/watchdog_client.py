@@ -49,7 +49,7 @@ _ReplyT = TypeVar("_ReplyT", bound=Reply)
 
 @dataclass(frozen=True, slots=True)
 class Armed:
-    """The watchdog's deadline for a group. If `paused`, it is suspended in this epoch until the next hand-over."""
+    """The watchdog's deadline for a group. If `paused`, it does not apply in this epoch until the next hand-over."""
 
     epoch: int
     deadline: Instant
@@ -247,15 +247,15 @@ class WatchdogClient:
         return Armed(epoch, deadline, nonce)
 
     async def adopt(self, group: str) -> Armed | None:
-        """Return the group's armed or suspended deadline, or None if there is none or the service is being fenced."""
+        """Return the group's armed or paused deadline, or None if there is none or the service is being fenced."""
         report = await self._request(protocol.Adopt(group), protocol.GroupReport, TIMEOUT_S)
         if report.phase not in {"armed", "paused"}:
             return None
         return Armed(report.epoch, Instant(report.boot_ns, report.raw_ns), report.nonce, report.phase == "paused")
 
-    async def suspend(self, group: str, epoch: int) -> None:
-        """Suspend fencing until the next `hand_over`. Call this only after a pause has been committed in this epoch."""
-        await self._request(protocol.Suspend(group, epoch), protocol.Done, TIMEOUT_S)
+    async def pause(self, group: str, epoch: int) -> None:
+        """Fence nothing until the next `hand_over`. Call this only after a pause has been committed in this epoch."""
+        await self._request(protocol.Pause(group, epoch), protocol.Done, TIMEOUT_S)
 
     async def release(self, group: str) -> None:
         """Disarm the deadline of a service that is not writable, which the watchdog verifies. It then holds the service read-only."""

@@ -205,13 +205,13 @@ def resume_commits_during_next_pause(scenario: Scenario) -> Script:
     holder, _, _ = scenario.hosts_by_role()
     watchdog = holder.watchdog
     scenario.submit_request(IntentKind.PAUSE)
-    yield from scenario.wait_until(lambda: watchdog.state is not None and watchdog.state.suspended, 6.0)
+    yield from scenario.wait_until(lambda: watchdog.state is not None and watchdog.state.paused, 6.0)
     yield 2.0 + scenario.rng.uniform(0.0, 1.0)
     writes_resume = lambda request: writes_lease(request, holder, lambda record: not record.paused)  # noqa: E731
     scenario.intercept(writes_resume, Interception(delay_s=3.0), lambda: scenario.submit_request(IntentKind.PAUSE))
     scenario.submit_request(IntentKind.RESUME)
-    yield from scenario.wait_until(lambda: watchdog.state is not None and not watchdog.state.suspended, 6.0)
-    yield from scenario.wait_until(lambda: watchdog.state is not None and watchdog.state.suspended, 6.0)
+    yield from scenario.wait_until(lambda: watchdog.state is not None and not watchdog.state.paused, 6.0)
+    yield from scenario.wait_until(lambda: watchdog.state is not None and watchdog.state.paused, 6.0)
     yield 0.1
     holder.kill_agent(restart_s=30.0)
     yield 5.0
@@ -273,7 +273,7 @@ def consul_is_restored_to_before_pause(scenario: Scenario) -> Script:
     holder, candidate, third = scenario.hosts_by_role()
     backup = scenario.world.consul.store.take_backup()
     scenario.submit_request(IntentKind.PAUSE)
-    yield from scenario.wait_until(lambda: holder.watchdog.state is not None and holder.watchdog.state.suspended, 5.0)
+    yield from scenario.wait_until(lambda: holder.watchdog.state is not None and holder.watchdog.state.paused, 5.0)
     yield 1.0 + scenario.rng.uniform(0.0, 1.0)
     _restore_with_power_cycle(scenario, backup, holder, (candidate, third))
 

@@ -91,7 +91,7 @@ def pause_never_commits(scenario: Scenario) -> Script:
     holder, _, _ = scenario.hosts_by_role()
     scenario.intercept(lambda request: writes_lease(request, holder, lambda record: record.paused), Interception(is_dropped=True), times=20)
     scenario.inject_fault("pause", holder, length_s=6.0 + scenario.rng.uniform(0.0, 3.0))
-    yield from scenario.wait_until(lambda: holder.watchdog.state is not None and holder.watchdog.state.suspended, 3.0)
+    yield from scenario.wait_until(lambda: holder.watchdog.state is not None and holder.watchdog.state.paused, 3.0)
     scenario.isolate(holder)
     holder.kill_agent(restart_s=20.0)
 

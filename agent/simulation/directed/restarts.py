@@ -94,7 +94,7 @@ def agent_restarts_during_pause(scenario: Scenario) -> Script:
     yield from scenario.wait_until_stable()
     holder, _, _ = scenario.hosts_by_role()
     scenario.submit_request(IntentKind.PAUSE)
-    yield from scenario.wait_until(lambda: holder.watchdog.state is not None and holder.watchdog.state.suspended, 6.0)
+    yield from scenario.wait_until(lambda: holder.watchdog.state is not None and holder.watchdog.state.paused, 6.0)
     yield 8.0
     consul = scenario.world.consul
     consul.stopped_servers.update(consul.servers)

@@ -148,7 +148,7 @@ def resume_with_pending_restore(scenario: Scenario) -> Script:
     yield 8.0
     scenario.submit_request(IntentKind.RESUME)
     yield 8.0
-    if scenario.record is None or not scenario.record.paused or not holder.watchdog.state or not holder.watchdog.state.suspended:
+    if scenario.record is None or not scenario.record.paused or not holder.watchdog.state or not holder.watchdog.state.paused:
         scenario.world.fail("pause-disarms", "the pause ended although a restore was pending")
     holder.database.has_pending_restore = False
 

@@ -21,7 +21,7 @@ def watchdog_is_rearmed_during_pause() -> Patch:
 
     def can_disarm(tools: ExecutorContext) -> bool:
         fences = tools.runtime_state.fences
-        tools.runtime_state.fences = replace(fences, suspended=False)
+        tools.runtime_state.fences = replace(fences, paused=False)
         try:
             return original(tools)
         finally:

@@ -154,7 +154,7 @@ class SteppedWatchdog:
         state = self._host.watchdog_state
         if state.latched or state.deadline is None:
             return None
-        return Armed(state.deadline.epoch, Instant(*state.deadline.at), state.deadline.nonce, state.suspended)
+        return Armed(state.deadline.epoch, Instant(*state.deadline.at), state.deadline.nonce, state.paused)
 
     async def hand_over(self, group: str, epoch: int, deadline: Instant, nonce: str, timeout_s: float) -> Armed:  # noqa: ARG002
         new_deadline = Deadline(epoch, Moment(deadline.boot_ns, deadline.raw_ns), nonce)
@@ -174,8 +174,8 @@ class SteppedWatchdog:
             )
         )
 
-    async def suspend(self, group: str, epoch: int) -> None:  # noqa: ARG002
-        self._raise_if_error(self._apply_result(rules.suspend(self._host.watchdog_state, epoch, self._host.moment()), None))
+    async def pause(self, group: str, epoch: int) -> None:  # noqa: ARG002
+        self._raise_if_error(self._apply_result(rules.pause(self._host.watchdog_state, epoch, self._host.moment()), None))
 
     @staticmethod
     def _raise_if_error(result: object) -> None:

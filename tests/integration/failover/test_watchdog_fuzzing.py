@@ -14,7 +14,7 @@ import pytest
 from agent.watchdog import protocol
 from agent.watchdog.deadline import NANOSECONDS
 from agent.watchdog.host import read_clocks
-from agent.watchdog.protocol import Adopt, GroupReport, HandOver, Register, Request, Suspend, UseDevice, decode_reply, encode
+from agent.watchdog.protocol import Adopt, GroupReport, HandOver, Pause, Register, Request, UseDevice, decode_reply, encode
 from tests.polling import limit_s
 from tests.servers.watchdog_process import BUDGET_S, OBSERVATION_MARGIN_S, UID, WatchdogProcess, mark_as_primary, sleeper
 
@@ -51,7 +51,7 @@ def invalid_message(rng: random.Random, now_ns: int) -> bytes:
         return rng.randbytes(rng.randrange(1, 300))
     requests: list[Request] = [
         HandOver("g", 1, now_ns, now_ns, "n"),
-        Suspend("g", 1),
+        Pause("g", 1),
         protocol.Release("g"),
         Register("g", "/nowhere/data", UID, 0.5),
         Adopt("g"),
@@ -62,9 +62,7 @@ def invalid_message(rng: random.Random, now_ns: int) -> bytes:
         bad_time_ns = rng.choice([0, 1, now_ns - 1, now_ns + 10**6, now_ns + 700 * NANOSECONDS, 2**63 - 1])
         other = HandOver("g", rng.choice([0, 2, 99]), now_ns + 5 * NANOSECONDS, now_ns + 5 * NANOSECONDS, "n")
         return encode(
-            rng.choice(
-                [HandOver("g", 1, bad_time_ns, bad_time_ns, "n"), HandOver("g", 1, bad_time_ns, now_ns, "n"), other, Suspend("g", 2)]
-            )
+            rng.choice([HandOver("g", 1, bad_time_ns, bad_time_ns, "n"), HandOver("g", 1, bad_time_ns, now_ns, "n"), other, Pause("g", 2)])
         )
     if kind == 2:
         encoded = encode(rng.choice(requests))

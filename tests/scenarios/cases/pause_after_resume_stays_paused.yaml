@@ -3,6 +3,6 @@ about: >-
 given:
   node: pg1
   lease: {paused: true}
-  fences: {suspended: false}
+  fences: {paused: false}
   intents: [{kind: pause, index: 820}, {kind: resume, index: 810, identity: z}]
 expect: {situation: paused, rules: [finish-intent], commands: [{FinishIntent: {identity: z, outcome: refused}}]}

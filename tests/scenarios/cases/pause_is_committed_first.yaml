@@ -5,10 +5,10 @@ given: {node: pg1, intents: [{kind: pause}]}
 expect: {situation: leading, rules: [renew], commands: [{RenewLease: {record.paused: true}}]}
 then:
   - at: 0.2s
-    given: {lease: {paused: true}, fences: {suspended: false}}
+    given: {lease: {paused: true}, fences: {paused: false}}
     expect: {situation: paused, rules: [], commands: []}
   - at: 0.3s
-    given: {fences: {suspended: true}}
+    given: {fences: {paused: true}}
     expect: {situation: paused, rules: [unseal], commands: [UnsealService]}
   - at: 0.4s
     given: {service: {sealed: false}}

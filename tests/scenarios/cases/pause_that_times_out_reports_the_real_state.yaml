@@ -1,5 +1,5 @@
 about: The pause is committed, but the watchdog is never disarmed. The timeout message says that the group is paused nevertheless.
-given: {node: pg1, lease: {paused: true}, fences: {suspended: false}, intents: [{kind: pause, seen: 61s ago}]}
+given: {node: pg1, lease: {paused: true}, fences: {paused: false}, intents: [{kind: pause, seen: 61s ago}]}
 expect:
   situation: paused
   rules: [finish-intent]

@@ -6,7 +6,7 @@ then:
   - at: 0.7s
     expect: {situation: paused, rules: [renew], commands: [{RenewLease: {record.paused: true}}]}
   - at: 0.8s
-    given: {held_lease: {sent: 0.1s ago}, fences: {suspended: false}}
+    given: {held_lease: {sent: 0.1s ago}, fences: {paused: false}}
     expect: {situation: paused, rules: [renew], commands: [{RenewLease: {record.paused: false}}]}
   - at: 0.9s
     given: {lease: {paused: false}}

@@ -3,7 +3,7 @@ given:
   node: pg1
   lease: {paused: true}
   held_lease: {sent: 1.1s ago}
-  fences: {suspended: false}
+  fences: {paused: false}
   service: {state: down, sealed: false, pending_restore: it is not finished}
   intents: [{kind: resume}]
 expect:

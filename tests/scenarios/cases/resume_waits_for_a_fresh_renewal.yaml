@@ -3,6 +3,6 @@ given:
   node: pg1
   lease: {moved: 60s ago, paused: true}
   held_lease: {sent: 60s ago}
-  fences: {suspended: false}
+  fences: {paused: false}
   intents: [{kind: resume}]
 expect: {situation: paused, rules: [renew], commands: [{RenewLease: {record.paused: true}}]}

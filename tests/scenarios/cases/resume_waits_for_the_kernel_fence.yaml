@@ -5,7 +5,7 @@ given:
   node: pg1
   lease: {moved: 1s ago, paused: true}
   held_lease: {sent: 1s ago}
-  fences: {standing: [kernel, seal, watchdog], kernel_epoch: null, suspended: false}
+  fences: {standing: [kernel, seal, watchdog], kernel_epoch: null, paused: false}
   intents: [{kind: resume}]
 expect: {situation: paused, rules: [renew], commands: [{RenewLease: {record.paused: true}}]}
 then:

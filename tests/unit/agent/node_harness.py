@@ -202,8 +202,8 @@ class FakeWatchdog:
         self.deadlines.append((epoch, deadline, nonce))
         return Armed(epoch, deadline.after(-self.shorten_by_s), nonce)
 
-    async def suspend(self, group: str, epoch: int) -> None:
-        self._record_call(f"suspend {group} {epoch}")
+    async def pause(self, group: str, epoch: int) -> None:
+        self._record_call(f"pause {group} {epoch}")
 
     async def release(self, group: str) -> None:
         self._record_call(f"release {group}")

@@ -95,7 +95,7 @@ async def harness() -> AsyncIterator[NodeHarness]:
 def hold_lease(harness: NodeHarness, *, paused: bool = False) -> None:
     now = harness.clock.now()
     harness.runtime_state.held_lease = HeldLease(first_record(paused=paused), 3, "s1", confirmed_sent_at=now)
-    harness.runtime_state.fences = replace(harness.runtime_state.fences, armed_epoch=1, armed_deadline=now.after(1.5), suspended=paused)
+    harness.runtime_state.fences = replace(harness.runtime_state.fences, armed_epoch=1, armed_deadline=now.after(1.5), paused=paused)
 
 
 def test_no_shutdown_warning_on_a_node_that_is_not_the_leader(harness: NodeHarness) -> None:

@@ -116,7 +116,7 @@ def test_only_a_successful_fence_after_the_crash_counts(fence: Mapping[str, Any]
         ({}, True),
         ({"fences": {"armed": "none"}}, False),
         ({"fences": {"watchdog_alive": False}}, False),
-        ({"fences": {"suspended": True}}, False),
+        ({"fences": {"paused": True}}, False),
         ({"fences": {"armed": "none"}, "group": {"fences": ["seal"]}}, True),
         ({"held_lease": "none"}, False),
     ],

@@ -290,11 +290,11 @@ def test_guaranteed_standbys_are_those_in_any_confirmed_or_pending_record() -> N
             True,
         ),
         ({"intents": [{"kind": "pause", "seen": "60s ago"}]}, False),  # it is reported as expired, so the operator would not expect a pause
-        ({"lease": {"paused": True}, "intents": [{"kind": "resume"}], "fences": {"suspended": False}}, False),
-        ({"lease": {"paused": True}, "intents": [{"kind": "resume"}], "fences": {"suspended": True}}, True),
-        ({"lease": {"paused": True}, "intents": [{"kind": "resume"}], "fences": {"suspended": False, "armed": "none"}}, True),
+        ({"lease": {"paused": True}, "intents": [{"kind": "resume"}], "fences": {"paused": False}}, False),
+        ({"lease": {"paused": True}, "intents": [{"kind": "resume"}], "fences": {"paused": True}}, True),
+        ({"lease": {"paused": True}, "intents": [{"kind": "resume"}], "fences": {"paused": False, "armed": "none"}}, True),
         (
-            {"lease": {"paused": True}, "intents": [{"kind": "resume"}], "fences": {"suspended": False}, "held_lease": {"sent": "9s ago"}},
+            {"lease": {"paused": True}, "intents": [{"kind": "resume"}], "fences": {"paused": False}, "held_lease": {"sent": "9s ago"}},
             True,
         ),
         ({"intents": [{"kind": "resume"}], "fences": {"armed": "none"}}, False),

@@ -311,14 +311,14 @@ async def test_service_exit_is_detected_at_once(group: LoopHarness) -> None:
 
 async def test_watchdog_is_released_for_a_proven_standby_without_the_lease(group: LoopHarness) -> None:
     runtime_state = group.node.runtime_state
-    armed = replace(runtime_state.fences, armed_epoch=1, armed_deadline=Instant(5, 5), suspended=True)
+    armed = replace(runtime_state.fences, armed_epoch=1, armed_deadline=Instant(5, 5), paused=True)
     runtime_state.fences = armed
     await group.loop.refresh_service()
     assert runtime_state.fences == armed, "before the first read, the leader is unknown"
     await group.loop.refresh_reading()
     await group.loop.refresh_service()
     assert group.node.watchdog.calls == ["release pg-main"]
-    assert (runtime_state.fences.armed_epoch, runtime_state.fences.armed_deadline, runtime_state.fences.suspended) == (None, None, False)
+    assert (runtime_state.fences.armed_epoch, runtime_state.fences.armed_deadline, runtime_state.fences.paused) == (None, None, False)
 
 
 @pytest.mark.parametrize("obstacle", ["it leads", "it takes writes", "a command runs", "nothing is armed"])
@@ -515,9 +515,9 @@ async def test_watchdog_refusal_appears_in_the_fence_view(group: LoopHarness) ->
 
 async def test_watchdog_restart_clears_the_armed_state_and_registers_again(group: LoopHarness) -> None:
     runtime_state = group.node.runtime_state
-    runtime_state.fences = replace(runtime_state.fences, armed_epoch=3, armed_deadline=Instant(9, 9), watchdog_refusal="x", suspended=True)
+    runtime_state.fences = replace(runtime_state.fences, armed_epoch=3, armed_deadline=Instant(9, 9), watchdog_refusal="x", paused=True)
     await group.loop.on_watchdog_restart()
-    assert (runtime_state.fences.armed_epoch, runtime_state.fences.watchdog_refusal, runtime_state.fences.suspended) == (None, "", False)
+    assert (runtime_state.fences.armed_epoch, runtime_state.fences.watchdog_refusal, runtime_state.fences.paused) == (None, "", False)
     assert group.node.watchdog.calls == ["register pg-main data 0 0.3", "adopt pg-main"]
 
 

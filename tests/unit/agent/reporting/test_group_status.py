@@ -60,7 +60,7 @@ def test_leader_is_still_reported_as_leader_during_a_pause() -> None:
     assert view.held_lease is not None
     paused = replace(view.held_lease, record=replace(record(), paused=True), confirmed_sent_at=long_ago)
     fences = replace(view.fences, armed_deadline=long_ago.after(5.0))
-    view = replace(view, held_lease=paused, fences=replace(fences, suspended=True))
+    view = replace(view, held_lease=paused, fences=replace(fences, paused=True))
     assert build(view).lease_remaining_s == record().terms.ttl_s
     assert usable_roles(view, NOW).leader
     assert not build(replace(view, fences=fences)).lease_remaining_s, "the watchdog is not suspended yet: it would fence"

@@ -155,7 +155,7 @@ def test_disarming_needs_a_read_only_service_and_keeps_it_read_only() -> None:
 
 
 def test_pause_suspends_the_deadline_and_fencing_until_it_is_armed_again() -> None:
-    paused = rules.suspend(armed(5), 1, at(1))
+    paused = rules.pause(armed(5), 1, at(1))
     assert isinstance(paused, GroupState)
     assert not rules.is_due(paused, at(99))
     assert not rules.must_hold(paused, at(99))
@@ -168,17 +168,17 @@ def test_pause_suspends_the_deadline_and_fencing_until_it_is_armed_again() -> No
 
 
 def test_pause_needs_a_valid_deadline_of_the_same_epoch() -> None:
-    assert rules.suspend(FRESH, 1, at(0)) is Refusal.NOT_ARMED
-    assert rules.suspend(armed(5, epoch=2), 1, at(0)) is Refusal.NOT_ARMED
-    assert rules.suspend(armed(5), 1, at(5)) is Refusal.PASSED
-    assert rules.suspend(rules.begin_fence(armed(5)), 1, at(0)) is Refusal.LATCHED
-    paused = rules.suspend(armed(5), 1, at(1))
+    assert rules.pause(FRESH, 1, at(0)) is Refusal.NOT_ARMED
+    assert rules.pause(armed(5, epoch=2), 1, at(0)) is Refusal.NOT_ARMED
+    assert rules.pause(armed(5), 1, at(5)) is Refusal.PASSED
+    assert rules.pause(rules.begin_fence(armed(5)), 1, at(0)) is Refusal.LATCHED
+    paused = rules.pause(armed(5), 1, at(1))
     assert isinstance(paused, GroupState)
     assert try_arm(paused, deadline_at(9, epoch=2), at(2)) is Refusal.NOT_PROVEN
 
 
 def test_requested_fence_ends_both_a_deadline_and_a_pause() -> None:
-    paused = rules.suspend(armed(5), 1, at(1))
+    paused = rules.pause(armed(5), 1, at(1))
     assert isinstance(paused, GroupState)
     for state in (FRESH, armed(5), paused):
         fencing = rules.begin_fence(state)
@@ -208,7 +208,7 @@ class DeadlineMachine(RuleBasedStateMachine):
     @rule(boot=st.integers(0, 3 * NANOSECONDS), raw=st.integers(0, 3 * NANOSECONDS))
     def advance_clocks(self, boot: int, raw: int) -> None:
         self.now = Moment(self.now.boot_ns + boot, self.now.raw_ns + raw)
-        if self.state.deadline and not self.state.suspended and rules.has_passed(self.state.deadline.at, self.now):
+        if self.state.deadline and not self.state.paused and rules.has_passed(self.state.deadline.at, self.now):
             self.expired_at = self.state.deadline.at
 
     @rule()
@@ -234,7 +234,7 @@ class DeadlineMachine(RuleBasedStateMachine):
 
     @rule(epoch=st.integers(1, 4))
     def pause(self, epoch: int) -> None:
-        result = rules.suspend(self.state, epoch, self.now)
+        result = rules.pause(self.state, epoch, self.now)
         if isinstance(result, GroupState):
             assert self.expired_at is None, "a pause revived a passed deadline"
             self.state = result

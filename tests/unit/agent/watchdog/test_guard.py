@@ -24,11 +24,11 @@ from agent.watchdog.protocol import (
     Fenced,
     GroupReport,
     HandOver,
+    Pause,
     Refused,
     Register,
     Release,
     Reply,
-    Suspend,
 )
 from tests.polling import WAIT_LIMIT_S, eventually
 
@@ -212,8 +212,8 @@ def test_paused_primary_is_not_killed_until_it_is_armed_again(enforcer: Guard, d
     with time_stops_at(host.read_clocks()):
         arm(enforcer, 0.2)
         mark_in_production(data_dir, start_process(data_dir))
-        assert enforcer.suspend(Suspend("g", 2)) == Refused("not_armed", Refusal.NOT_ARMED.value)
-        assert enforcer.suspend(Suspend("g", 1)) == Done()
+        assert enforcer.pause(Pause("g", 2)) == Refused("not_armed", Refusal.NOT_ARMED.value)
+        assert enforcer.pause(Pause("g", 1)) == Done()
     deadline = time.monotonic() + 0.4
     enforce_until(enforcer, lambda: time.monotonic() > deadline)
     assert phase(enforcer) == "paused"
@@ -345,7 +345,7 @@ def test_group_is_unregistered_only_in_a_pause_and_its_primary_can_then_be_adopt
     pid = start_process(data_dir)
     mark_in_production(data_dir, pid)
     assert enforcer.unregister("g") == Refused("not_paused", Refusal.NOT_PAUSED.value)
-    enforcer.suspend(Suspend("g", 1))
+    enforcer.pause(Pause("g", 1))
     assert [enforcer.unregister("g"), enforcer.unregister("g")] == [Done(), Done()]
     enforce_until(enforcer, lambda: store.pauses == {})
     assert (store.groups, service_pids(str(data_dir), UID)) == ({}, (pid,))
@@ -370,7 +370,7 @@ def test_number_of_groups_is_limited(enforcer: Guard, tmp_path: Path) -> None:
 def test_requests_for_an_unregistered_group_are_refused(enforcer: Guard) -> None:
     unknown = Refused("unknown_group", "this group is not registered")
     replies = [
-        enforcer.suspend(Suspend("g", 1)),
+        enforcer.pause(Pause("g", 1)),
         enforcer.release(Release("g")),
         enforcer.fence_now("g"),
         enforcer.report_group("g"),
@@ -407,7 +407,7 @@ def test_sleep_time_is_limited_by_polling_and_the_deadline(enforcer: Guard, data
     now = host.read_clocks()
     ahead_ns = 500 * NANOSECONDS - NANOSECONDS // 20
     assert enforcer.wait_ns(now._replace(boot_ns=now.boot_ns + ahead_ns, raw_ns=now.raw_ns + ahead_ns)) <= NANOSECONDS // 20
-    enforcer.suspend(Suspend("g", 1))
+    enforcer.pause(Pause("g", 1))
     assert enforcer.wait_ns(host.read_clocks()) == NANOSECONDS
 
 
@@ -465,13 +465,13 @@ def test_pause_is_saved_before_it_begins_and_deleted_before_it_ends(enforcer: Gu
     enforcer.register(registration(data_dir))
     arm(enforcer, 5)
     store.is_full = True
-    assert isinstance(enforcer.suspend(Suspend("g", 1)), Refused)
+    assert isinstance(enforcer.pause(Pause("g", 1)), Refused)
     assert phase(enforcer) == "armed"
     store.is_full = False
-    assert enforcer.suspend(Suspend("g", 1)) == Done()
+    assert enforcer.pause(Pause("g", 1)) == Done()
     assert [(name, deadline.epoch) for name, deadline in store.pauses.items()] == [("g", 1)]
     store.is_full = True
-    assert enforcer.suspend(Suspend("g", 1)) == Done()  # each renewal during a pause repeats the request
+    assert enforcer.pause(Pause("g", 1)) == Done()  # each renewal during a pause repeats the request
     assert isinstance(arm(enforcer, 6), Refused)
     assert phase(enforcer) == "paused"
     store.is_full = False
@@ -485,7 +485,7 @@ def test_pause_is_saved_before_it_begins_and_deleted_before_it_ends(enforcer: Gu
 def test_saved_pause_is_deleted_after_a_release_or_a_fence(enforcer: Guard, store: FakeStore, data_dir: Path, ended_by: str) -> None:
     enforcer.register(registration(data_dir))
     arm(enforcer, 5)
-    enforcer.suspend(Suspend("g", 1))
+    enforcer.pause(Pause("g", 1))
     if ended_by == "release":
         assert enforcer.release(Release("g")) == Done()
     else:

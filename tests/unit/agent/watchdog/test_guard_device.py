@@ -6,7 +6,7 @@ import pytest
 
 from agent.watchdog import guard, host
 from agent.watchdog.guard import Guard
-from agent.watchdog.protocol import Release, Suspend
+from agent.watchdog.protocol import Pause, Release
 from tests.unit.agent.watchdog.test_guard import TEN_SECONDS_NS, TWO_SECONDS_NS, FakeStore, arm, objection_after, registration
 
 
@@ -35,7 +35,7 @@ def test_keepalives_are_sent_only_while_a_reset_would_still_precede_the_lease_en
     arm(enforcer, 1, epoch=2)  # a new epoch resets that, so two seconds is now longer than any lease
     assert (enforcer.group_with_shorter_lease(TWO_SECONDS_NS), objection_after(enforcer, TWO_SECONDS_NS, 1.6)) == ("g", "")
     arm(enforcer, 4, epoch=2)
-    enforcer.suspend(Suspend("g", 2))
+    enforcer.pause(Pause("g", 2))
     assert objection_after(enforcer, TWO_SECONDS_NS, 1000) == ""
     arm(enforcer, 6, epoch=2)
     enforcer.release(Release("g"))

@@ -26,8 +26,8 @@ from agent.watchdog.protocol import (
     Greeting,
     GroupReport,
     Hello,
+    Pause,
     Register,
-    Suspend,
     UseDevice,
 )
 from tests.polling import WAIT_LIMIT_S, eventually
@@ -328,7 +328,7 @@ def test_restarted_watchdog_continues_a_pause(start: Start, busy_data_dir: Path)
     eventually(lambda: not service_pids(str(busy_data_dir), UID), what="it is dead")
     first.ask(Register("g", str(busy_data_dir), UID, BUDGET_S))
     assert isinstance(first.arm(5), protocol.Acknowledged)
-    assert isinstance(first.ask(Suspend("g", 1)), protocol.Done)
+    assert isinstance(first.ask(Pause("g", 1)), protocol.Done)
     with sleeper(busy_data_dir, "/usr/bin/postgres") as service:
         mark_as_primary(busy_data_dir, service.pid)
         first.process.kill()

@@ -451,13 +451,13 @@ async def test_pause_disarms_the_watchdog_only_when_every_live_voter_has_seen_it
     await lease_writer.renew_lease(harness.context, renewal(harness, paused=True))
     await harness.read()
     await lease_writer.arm_fences(harness.context)
-    assert "suspend pg-main 1" not in harness.watchdog.calls
+    assert "pause pg-main 1" not in harness.watchdog.calls
     await put(harness, member_key(SPEC.name, "pg2"), stored_heartbeat(2, "life-2", paused_epoch=1))
     await harness.read()
     assert lease_writer.can_disarm(harness.context)
     await lease_writer.arm_fences(harness.context)
-    assert harness.watchdog.calls[-1] == "suspend pg-main 1"
-    assert harness.runtime_state.fences.suspended
+    assert harness.watchdog.calls[-1] == "pause pg-main 1"
+    assert harness.runtime_state.fences.paused
 
 
 async def test_remaining_lease_time_counts_down_to_zero(harness: NodeHarness) -> None:

@@ -111,7 +111,7 @@ async def test_vip_has_no_lifetime_limit_during_a_pause(harness: NodeHarness, vi
     paused = replace(held_lease.record, paused=True)
     harness.runtime_state.held_lease = replace(held_lease, record=paused)
     assert route_runner.vip_lifetime_s(harness.context) is not None  # the watchdog is not suspended yet
-    harness.runtime_state.fences = replace(harness.runtime_state.fences, suspended=True)
+    harness.runtime_state.fences = replace(harness.runtime_state.fences, paused=True)
     assert route_runner.vip_lifetime_s(harness.context) is None
     resuming = Attempt(replace(paused, paused=False), harness.clock.now())
     harness.runtime_state.held_lease = replace(harness.runtime_state.held_lease, attempts=(resuming,))

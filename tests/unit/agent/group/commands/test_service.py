@@ -37,7 +37,7 @@ PROMOTE = PromoteService(1, ("pg2",), (Promotion(0, "pg2", 4, 3, 90),))
 def leader(harness: NodeHarness) -> NodeHarness:
     now = harness.clock.now()
     harness.runtime_state.held_lease = HeldLease(first_record(), 3, "s1", confirmed_sent_at=now)
-    harness.runtime_state.fences = replace(harness.runtime_state.fences, armed_epoch=1, armed_deadline=now.after(1.5), suspended=True)
+    harness.runtime_state.fences = replace(harness.runtime_state.fences, armed_epoch=1, armed_deadline=now.after(1.5), paused=True)
     return harness
 
 
@@ -162,7 +162,7 @@ async def test_full_disk_blocks_neither_a_sync_change_nor_stopping_replication(f
     """A dead standby is dropped, and the final position is read, even without a journal entry."""
     now = full_disk.clock.now()
     full_disk.runtime_state.held_lease = HeldLease(first_record(), 3, "s1", confirmed_sent_at=now)
-    full_disk.runtime_state.fences = replace(full_disk.runtime_state.fences, armed_epoch=1, armed_deadline=now.after(1.5), suspended=True)
+    full_disk.runtime_state.fences = replace(full_disk.runtime_state.fences, armed_epoch=1, armed_deadline=now.after(1.5), paused=True)
     await service_runner.set_sync_names(full_disk.context, SetSyncNames(1, ()))
     await service_runner.stop_receiving(full_disk.context, StopReceiving(1))
     assert len(full_disk.service.calls) == 2
@@ -179,7 +179,7 @@ async def test_watchdog_is_released_after_a_fence_or_a_stop(leader: NodeHarness,
     await handler(leader.context, command)
     fences = leader.runtime_state.fences
     assert leader.watchdog.calls == ["release pg-main"]
-    assert (fences.armed_epoch, fences.armed_deadline, fences.suspended) == (None, None, False)
+    assert (fences.armed_epoch, fences.armed_deadline, fences.paused) == (None, None, False)
 
 
 async def test_deadline_stays_armed_if_the_watchdog_refuses_the_release(leader: NodeHarness) -> None:

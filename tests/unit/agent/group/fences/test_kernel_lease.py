@@ -385,7 +385,7 @@ async def test_port_is_permanently_open_during_a_pause_and_leased_again_afterwar
     hold_lease(harness, paused=True)
     monkeypatch.setattr(lease_writer, "can_disarm", lambda _: True)
     await arm_fences(harness.context)
-    assert (kernel.calls[-1], kernel.preceding_watchdog_calls[-1]) == ("stand", "suspend pg-main 1")
+    assert (kernel.calls[-1], kernel.preceding_watchdog_calls[-1]) == ("stand", "pause pg-main 1")
     monkeypatch.undo()
     await arm_fences(harness.context)
     assert (kernel.calls[-1], kernel.preceding_watchdog_calls[-1]) == ("arm", "hand_over pg-main")

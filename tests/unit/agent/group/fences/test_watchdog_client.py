@@ -96,7 +96,7 @@ async def test_watchdog_inherits_only_allowed_environment_variables(state_dir: P
     await client.close()
 
 
-async def test_client_can_register_arm_suspend_release_and_fence(client: WatchdogClient, tmp_path: Path) -> None:
+async def test_client_can_register_arm_pause_release_and_fence(client: WatchdogClient, tmp_path: Path) -> None:
     data = tmp_path / "data"
     data.mkdir()
     await client.register("g", data, UID, 0.5)
@@ -105,7 +105,7 @@ async def test_client_can_register_arm_suspend_release_and_fence(client: Watchdo
     acknowledged = await client.hand_over("g", 3, deadline, "n1", 1.0)
     assert (acknowledged.epoch, acknowledged.deadline, acknowledged.nonce) == (3, deadline, "n1")
     assert await client.adopt("g") == Armed(3, deadline, "n1")
-    await client.suspend("g", 3)
+    await client.pause("g", 3)
     assert await client.adopt("g") == Armed(3, deadline, "n1", paused=True)
     later = deadline.after(1)
     await client.hand_over("g", 3, later, "n2", 1.0)

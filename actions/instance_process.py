@@ -15,14 +15,12 @@ from typing import NamedTuple
 
 from agent.toolkit.system.processes import START_TIME_FIELD, stat_fields
 from agent.watchdog.linux import pidfd_open, pidfd_send_signal
-from agent.watchdog.process import age_s, is_same_directory
+from agent.watchdog.process import FLAGS_FIELD, PF_EXITING, age_s, is_same_directory
 from agent.watchdog.process_access import inspect
 
 POLL_S = 0.005
 LOG_TAIL_BYTES = 16 * 1024
-FLAGS_FIELD = 6
 PENDING_SIGNALS_FIELD = 28
-PF_EXITING = 0x4
 EXITED_STATES = (b"Z", b"X")
 """The states of a process that has exited but has not been reaped yet."""
 

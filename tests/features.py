@@ -10,6 +10,7 @@ import functools
 import os
 import socket
 import subprocess
+import sys
 import tempfile
 from pathlib import Path
 
@@ -100,6 +101,19 @@ def require_high_priority() -> None:
     require_root()
     if not _succeeds("sh", "-c", "renice --priority -20 --pid $$"):
         left_out("no permission to raise a process's priority", AS_HOST_ROOT)
+
+
+def require_socket_borrowing() -> None:
+    """Require that a process can copy a descriptor of a sibling, as root also from another user, as the watchdog does to suspend."""
+    as_another_user = "os.setresuid(1, 1, 1); " * (os.geteuid() == 0)
+    owner = f"import os, sys; {as_another_user}print(flush=True); sys.stdin.read()"
+    with subprocess.Popen([sys.executable, "-c", owner], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+        assert process.stdout is not None
+        process.stdout.readline()
+        borrow = f"from agent.watchdog.linux import pidfd_getfd, pidfd_open; pidfd_getfd(pidfd_open({process.pid}), 0)"
+        can_borrow = _succeeds(sys.executable, "-c", borrow)
+    if not can_borrow:
+        left_out("no permission to trace another process", AS_HOST_ROOT)
 
 
 def require_cgroup() -> Path:

@@ -275,4 +275,5 @@ def _watchdog_status(watchdog: WatchdogClient) -> WatchdogStatus:
         real_time=greeting.real_time,
         oom_protected=greeting.oom_protected,
         device=greeting.device,
+        suspension=watchdog.suspension,
     )

@@ -157,6 +157,14 @@ class FenceService(Command, resource=Resource.SERVICE):
     """The position of a standby that is fenced in order to release the lease. It is saved here because a killed Redis reports none."""
 
 
+class SuspendService(Command, resource=Resource.SERVICE):
+    """Stop the primary's processes and disconnect its clients, so that it can continue later."""
+
+
+class ContinueService(Command, resource=Resource.SERVICE):
+    """Let the suspended primary run again, until the lease's new deadline."""
+
+
 @dataclass(frozen=True, slots=True)
 class StopService(Command, resource=Resource.SERVICE):
     """Stop the service cleanly, so that it flushes to its standbys, or by force if that takes too long.

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import cast
 
-from agent.decision import conditions, records, safeguards
+from agent.decision import conditions, records, safeguards, suspension
 from agent.decision.command import (
     BootstrapGroup,
     CastVote,
@@ -132,6 +132,11 @@ def fence(cause: str, *, releases_lease: bool = False, position: Position | None
     return lambda ctx: (
         () if ctx.in_flight(FenceService) else (FenceService(conditions.current_epoch(ctx), cause, releases_lease, position),)
     )
+
+
+def fence_expired(ctx: Context) -> tuple[Command, ...]:
+    was_suspended = ctx.view.fences.suspends_at(ctx.now)
+    return fence(f"the lease expired, and {suspension.reason_to_kill(ctx)}" if was_suspended else "the lease expired")(ctx)
 
 
 def fence_hung(ctx: Context) -> tuple[Command, ...]:

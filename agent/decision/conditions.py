@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 
-from agent.decision import records, safeguards, sites
+from agent.decision import records, safeguards, sites, suspension
 from agent.decision.command import (
     BootstrapGroup,
     Command,
@@ -112,9 +112,9 @@ def must_relock(ctx: Context) -> bool:
 def is_renewal_due(ctx: Context) -> bool:
     """Return whether to send a renewal now, because the renewal period has elapsed or the record must change.
 
-    A lease is never renewed after its deadline, because another node may already be taking it over.
+    After its deadline, a lease is renewed only for a suspended primary. Otherwise that would only delay the next leader.
     """
-    if ctx.held_lease is None or ctx.is_past_deadline or ctx.view.coordination.session is None:
+    if ctx.held_lease is None or (ctx.is_past_deadline and not suspension.is_waiting(ctx)) or ctx.view.coordination.session is None:
         return False
     last_sent = ctx.held_lease.last_sent_at
     if ctx.held_lease.index == 0:
@@ -168,7 +168,7 @@ def is_in_failsafe_mode(ctx: Context) -> bool:
 
 
 def must_request_promises(ctx: Context) -> bool:
-    """Return whether to send a round of failsafe requests, because this node's lease is still valid but its renewals do not commit.
+    """Return whether to send a round of failsafe requests, because renewals do not commit, or the primary is suspended.
 
     No request is sent for a service that has been unusable for too long, because failsafe mode would keep a primary that serves no client.
     """
@@ -176,7 +176,7 @@ def must_request_promises(ctx: Context) -> bool:
     if (
         held_lease is None
         or not ctx.group.failsafe
-        or not ctx.is_before_deadline
+        or not (ctx.is_before_deadline or suspension.is_waiting(ctx))
         or held_lease.is_releasing
         or is_service_unkillable(ctx)
         or must_let_lease_expire(ctx)
@@ -185,7 +185,7 @@ def must_request_promises(ctx: Context) -> bool:
     if ctx.is_lease_paused and ctx.is_watchdog_disarmed:
         return False  # in a pause, a deadline matters only while the watchdog is still armed
     is_due = held_lease.last_round_at is None or holder_elapsed_s(held_lease.last_round_at, ctx.now) >= ctx.group.renew_s
-    return is_due and is_renewal_late(ctx) and not safeguards.promotion_failure_cause(ctx)
+    return is_due and (is_renewal_late(ctx) or suspension.is_waiting(ctx)) and not safeguards.promotion_failure_cause(ctx)
 
 
 def _was_renewal_just_refused(ctx: Context) -> bool:
@@ -325,7 +325,8 @@ def must_fence_hung_service(ctx: Context) -> bool:
     """Return whether the service has been unresponsive for too long. It is not fenced in a pause, or while that could lose data."""
     since = ctx.view.service.since
     is_overdue = ctx.state is ServiceState.HUNG and since is not None and observer_elapsed_s(since, ctx.now) >= hung_limit_s(ctx)
-    return is_overdue and not is_paused(ctx) and not _may_be_saving_the_only_copy(ctx) and _may_fence_again(ctx)
+    is_hung = is_overdue and not suspension.is_waiting(ctx)
+    return is_hung and not is_paused(ctx) and not _may_be_saving_the_only_copy(ctx) and _may_fence_again(ctx)
 
 
 def _may_fence_again(ctx: Context) -> bool:

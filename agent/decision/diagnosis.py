@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from agent.decision import conditions
+from agent.decision import conditions, suspension
 from agent.decision.command import StopService
 from agent.decision.context import Context
 from agent.decision.election import handover
@@ -62,7 +62,8 @@ def _is_following(ctx: Context) -> bool:
 
 
 _TABLE: tuple[tuple[Situation, Callable[[Context], bool]], ...] = (
-    (Situation.LATE, lambda c: c.is_past_deadline and c.may_be_writable),
+    (Situation.SUSPENDED, suspension.is_waiting),
+    (Situation.LATE, suspension.is_overdue),
     (Situation.RECOVERING, lambda c: c.recovery is not None and not c.is_coordinator_unreachable),
     (Situation.WENT_BACK, lambda c: c.view.coordination.went_back or (c.is_coordinator_restored and not _is_primary(c))),
     (

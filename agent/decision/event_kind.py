@@ -24,6 +24,8 @@ class EventKind(StrEnum):
     LEASE_VACATED = "lease.vacated"
     SYNC_SET_BYPASSED = "sync_set.bypassed"
     SERVICE_DIED = "service.died"
+    SERVICE_SUSPENDED = "service.suspended"
+    SERVICE_CONTINUED = "service.continued"
     SERVICE_FENCED = "service.fenced"
     SERVICE_FENCED_REMOTELY = "service.fenced_remotely"
     SERVICE_PROMOTED = "service.promoted"

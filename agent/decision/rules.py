@@ -10,18 +10,20 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 
-from agent.decision import command_builders, conditions, safeguards, shutdown, sites
+from agent.decision import command_builders, conditions, safeguards, shutdown, sites, suspension
 from agent.decision.command import (
     AssignVips,
     CastVote,
     Command,
     ConfirmBootstrap,
+    ContinueService,
     FinishIntent,
     PointEndpoints,
     ProbeVips,
     Resource,
     SealService,
     StopPointingEndpoints,
+    SuspendService,
     UnsealService,
 )
 from agent.decision.context import Context
@@ -156,9 +158,9 @@ TABLE: tuple[Rule, ...] = (
     # -------- service
     _service(
         "fence-expired",
-        "This node's lease has expired and the service may still accept writes. Fence it immediately.",
-        lambda ctx: ctx.is_past_deadline and ctx.may_be_writable,
-        command_builders.fence("the lease expired"),
+        "This node's lease has expired, and the service cannot be suspended or cannot continue. Kill it immediately.",
+        suspension.must_kill,
+        command_builders.fence_expired,
     ),
     _service(
         "stop-for-bootstrap",
@@ -208,6 +210,24 @@ TABLE: tuple[Rule, ...] = (
         conditions.is_service_busy,
         command_builders.no_commands,
         is_waiting=True,
+    ),
+    _service(
+        "suspend",
+        "This node's lease has expired, but no other node is known to have taken it. Suspend the primary immediately.",
+        suspension.must_suspend,
+        lambda ctx: (SuspendService(conditions.current_epoch(ctx)),),
+    ),
+    _service(
+        "continue",
+        "The lease of the suspended primary was extended, and the voters know of no later one. Let the primary continue.",
+        suspension.may_continue,
+        lambda ctx: (ContinueService(conditions.current_epoch(ctx)),),
+    ),
+    _service(
+        "stay-suspended",
+        "The primary is suspended. Wait until its lease is extended, another node leads or the watchdog kills it.",
+        suspension.is_waiting,
+        command_builders.no_commands,
     ),
     _service(
         "shut-down",

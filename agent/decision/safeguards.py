@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from typing import cast
 
+from agent.decision import suspension
 from agent.decision.command import StopService
 from agent.decision.context import Context
 from agent.decision.election.candidate import is_behind_acknowledged, knows_the_timeline
 from agent.decision.election.fitness import has_vip_link
 from agent.decision.election.quorum import is_fresh
+from agent.decision.engine_contract import has_durable_data
 from agent.decision.group import FenceLayer, OnCrash
 from agent.decision.lease import CAUSE_KILLED, LeaseState
 from agent.decision.replication import acknowledged
@@ -230,6 +232,8 @@ def release_cause(ctx: Context) -> str:
         return CAUSE_SHUTDOWN if ctx.is_shutting_down else CAUSE_SWITCHOVER
     if not ctx.forecast_ranking.order:
         return inability_cause(ctx)
+    if may_have_more_data_after_expiry(ctx):
+        return "" if ctx.is_past_deadline else promotion_failure_cause(ctx)
     if ctx.is_past_deadline:
         return "" if would_leave_the_site(ctx) else CAUSE_EXPIRED
     if must_yield_to_votes(ctx):
@@ -238,6 +242,16 @@ def release_cause(ctx: Context) -> str:
     if fence is not None and fence.releases_lease and fence.epoch == ctx.held_lease.epoch:
         return f"{CAUSE_KILLED} because {fence.cause}"
     return step_down_cause(ctx) or promotion_failure_cause(ctx) or (_downtime_cause(ctx) if fails_over_on_crash(ctx) else "")
+
+
+def may_have_more_data_after_expiry(ctx: Context) -> bool:
+    """Return whether the service is down since its lease expired, and its files may have acknowledged writes that the candidates lack.
+
+    No other node has taken the lease, so there is no evidence of a fault on this host. A restart loses nothing, unlike a failover.
+    """
+    keeps_writes = has_durable_data(ctx.engine) or ctx.view.service.is_append_only
+    is_asynchronous = ctx.record is not None and ctx.record.sync_set is None
+    return keeps_writes and is_asynchronous and ctx.state is ServiceState.DOWN and exit_cause(ctx) == CAUSE_EXPIRED
 
 
 def _downtime_cause(ctx: Context) -> str:
@@ -364,7 +378,7 @@ def should_pause(ctx: Context) -> bool:
     A request that was made to an earlier leader waits until this one has been promoted, because nothing is promoted in a pause.
     """
     request = ctx.pause_intent
-    if request is None or request.kind is not IntentKind.PAUSE or ctx.held_lease is None:
+    if request is None or request.kind is not IntentKind.PAUSE or ctx.held_lease is None or suspension.is_overdue(ctx):
         return False
     return request.epoch >= ctx.held_lease.epoch or was_primary_in_epoch(ctx)
 
@@ -412,13 +426,13 @@ def min_promotion_time_s(ctx: Context) -> float:
 def is_restart_timeout_suspended(ctx: Context) -> bool:
     """Return whether the restart_timeout timer is suspended.
 
-    It is suspended while the leader has a pending fencing wait and, in a group with sites, while the leader's own lease has expired.
+    It is suspended while the leader has a pending fencing wait, and while its own lease has expired. Neither is its server's fault.
     """
     return ctx.held_lease is not None and (bool(ctx.held_lease.record.debts) or _keeps_an_expired_lease(ctx))
 
 
 def _keeps_an_expired_lease(ctx: Context) -> bool:
-    return ctx.group.sites is not None and ctx.is_past_deadline
+    return ctx.is_past_deadline or suspension.is_overdue(ctx)
 
 
 def has_exceeded_restart_timeout(ctx: Context) -> bool:

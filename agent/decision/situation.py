@@ -24,6 +24,7 @@ class Situation(StrEnum):
     KEY_LOST = "key_lost", "the lease key is missing, because it was deleted or the coordinator has lost its data"
     STRAY_PRIMARY = "stray_primary", "the local service accepts writes without a lease"
     LATE = "late", "this node's lease has expired, but its service may still accept writes"
+    SUSPENDED = "suspended", "this node's lease has expired, and its primary is suspended until the lease is renewed or taken over"
     LEADING = "leading", "this node holds the lease and is the primary"
     FAILSAFE = "failsafe", "this node is the primary in failsafe mode, because it cannot renew its lease in the coordinator"
     WAITING = "waiting", "this node is the primary, but commits wait for a synchronous standby that is not responding"

@@ -71,6 +71,8 @@ def _leader_limits(ctx: Context) -> list[TimeLimit]:
     if held_lease is not None:
         limits += [
             (ctx.deadline, -group.terms.ttl_s / 2),
+            (held_lease.deadline, -budget_s),
+            *((requested_at, held_lease.record.terms.ttl_s) for _, requested_at in held_lease.promises),
             (held_lease.last_sent_at, group.renew_s),
             (held_lease.confirmed_sent_at, REQUEST_PROMISES_AFTER_PERIODS * group.renew_s),
             (held_lease.last_round_at, group.renew_s),
@@ -142,6 +144,7 @@ def _freshness_limits(ctx: Context) -> list[TimeLimit]:
     fresh_s = FRESH_PERIODS * renew_s
     limits: list[TimeLimit] = [
         (ctx.view.coordination.last_read_at, UNREACHABLE_AFTER_PERIODS * renew_s),
+        (ctx.view.coordination.connected_since, renew_s),
         (ctx.view.coordination.connected_since, fresh_s),
         (ctx.memory.debts_seen_at, patience_s),
     ]

@@ -18,7 +18,7 @@ from agent.decision.operator.order import Divergence, NodeEpochState, OpenOrder,
 from agent.decision.preconditions import PreconditionReport
 from agent.decision.promise import Promise
 from agent.decision.transaction import Entry
-from agent.toolkit.instant import Instant
+from agent.toolkit.instant import Instant, has_passed
 
 # ------------------------------------------------------------------ this node
 
@@ -307,6 +307,15 @@ class FenceView:
     """Why the kernel fence is not available. Empty if it is available or not configured."""
     watchdog_restarted_at: Instant | None = None
     """When this agent last reconnected to a watchdog that it had lost."""
+    suspendable_epoch: int | None = None
+    """The epoch in which the watchdog suspends the service at the deadline, instead of killing it."""
+    is_suspended: bool = False
+    """Whether this agent has begun to suspend the service, and has neither continued it nor seen it exit."""
+
+    def suspends_at(self, now: Instant) -> bool:
+        """Return whether the service is suspended at this time, by the agent or by the watchdog."""
+        is_due = self.armed_deadline is not None and not self.paused and has_passed(self.armed_deadline, now)
+        return self.is_suspended or (is_due and self.suspendable_epoch is not None)
 
 
 class VipState(StrEnum):

@@ -72,6 +72,15 @@ class HasCrashIndicator(Protocol):
 
 
 @runtime_checkable
+class SupportsSuspension(Protocol):
+    """Optional: a service whose primary is suspended instead of killed when its lease expires."""
+
+    async def suspend(self) -> None:
+        """Stop all of its processes with SIGSTOP, within fence_budget. Only the watchdog continues them."""
+        ...
+
+
+@runtime_checkable
 class SupportsCheckpoint(Protocol):
     """Optional: a service that can run a checkpoint before it stops."""
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import signal
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
@@ -14,9 +15,10 @@ from actions.instance_process import Process, identify_process, is_exiting, olde
 from agent.decision.findings import Finding, Source, fault
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.polling import Polling
 from agent.toolkit.threads import in_thread
 from agent.toolkit.waiting import cancel_and_wait, discard_error, wait_for_future
-from agent.watchdog.process import is_alive, is_killed_but_blocked, service_pids
+from agent.watchdog.process import is_alive, is_killed_but_blocked, is_stopped, service_pids, signal_once
 from agent.watchdog.process_access import require_access
 
 MIN_DISK_TIMEOUT_S = 2.0
@@ -120,6 +122,23 @@ class LocalServer:
     def pids(self) -> tuple[int, ...]:
         """Return all processes of the instance. Blocks."""
         return service_pids(str(self._instance.data_dir), self._instance.owner_uid)
+
+    async def suspend(self, budget_s: float) -> None:
+        """Stop all processes of the instance. Raises ActionError unless that is done in half the budget, which leaves time to kill them."""
+
+        def stop() -> None:
+            pids: set[int] = set()
+            for _ in Polling(budget_s / 2, 0):
+                previous = pids
+                pids = {*signal_once(str(self._instance.data_dir), self._instance.owner_uid, signal.SIGSTOP)}
+                if pids <= previous and False not in map(is_stopped, pids):
+                    return
+            raise ActionError("the server's processes did not stop")
+
+        try:
+            await asyncio.wait_for(in_thread(stop), budget_s / 2)
+        except OSError as error:  # includes TimeoutError
+            raise ActionError(f"cannot stop the server's processes ({error.strerror or 'timed out'})") from error
 
     def _scan(self) -> Processes:
         main = self._find_main()

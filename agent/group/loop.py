@@ -520,6 +520,7 @@ class GroupLoop:
             reason = observed.unhealthy_reason
             if observed.state is ServiceState.UNKNOWN and reason and reason != self._runtime_state.service.unhealthy_reason:
                 log.error("service.unknown", group=self._runtime_state.group.name, reason=reason)
+            observed = self._runtime_state.despite_suspension(observed, started_at, self._clock.now())
             if self._runtime_state.apply_service_poll(observed, self._clock.now()):
                 self._publish_soon()
             self._watch_processes(service)
@@ -737,8 +738,11 @@ class GroupLoop:
 
         A watchdog that has only started later than the agent does not count as restarted.
         """
-        was_paused = self._runtime_state.fences.paused
+        previous = self._runtime_state.fences
         restarted_at = self._clock.now() if self._has_had_watchdog else None
-        self._runtime_state.fences = FenceView(frozenset(), paused=was_paused, watchdog_restarted_at=restarted_at)
+        self._runtime_state.fences = FenceView(
+            frozenset(), paused=previous.paused, watchdog_restarted_at=restarted_at, is_suspended=previous.is_suspended
+        )
+        self._runtime_state.suspension_retry_at = None
         await self._adopt_fences()
         self.wake()

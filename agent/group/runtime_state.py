@@ -52,7 +52,7 @@ from agent.group.disk.state_directory import SentVote
 from agent.group.last_error import Failure, after_poll, last_error
 from agent.group.site_reading import SiteReading
 from agent.toolkit.errors import CoordinationRefused
-from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.instant import Instant, has_passed, observer_elapsed_s
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,6 +101,10 @@ class GroupRuntimeState:
     is_stranded: bool = False
     """The last attempt to follow found that the leader no longer has the WAL that is needed. Cleared once the service streams."""
     fences: FenceView = field(default_factory=lambda: FenceView(frozenset()))
+    suspension_retry_at: Instant | None = None
+    """When to ask the watchdog again to allow a suspension, after it has refused."""
+    continued_at: Instant | None = None
+    """When the last suspension ended."""
     observation: Observation | None = None
     in_flight: dict[int, InFlight] = field(default_factory=dict)
     outcomes: dict[str, Outcome] = field(default_factory=dict)
@@ -326,6 +330,7 @@ class GroupRuntimeState:
         self.is_stranded = self.is_stranded and not observed.receiving
         if observed.state is ServiceState.DOWN:
             self.restart_reason = ""
+            self.fences = replace(self.fences, suspendable_epoch=None, is_suspended=False)
         since = previous.since if observed.state is previous.state else now
         final_position = None if self.stopped_for_epoch is None else self.stopped_at
         if final_position is not None and observed.position is not None and observed.position.timeline == final_position.timeline:
@@ -343,6 +348,33 @@ class GroupRuntimeState:
             promoted_timelines=self.own_timelines,
         )
         return urgent_heartbeat_fields(previous) != urgent_heartbeat_fields(self.service)
+
+    def despite_suspension(self, observed: ServiceView, started_at: Instant, now: Instant) -> ServiceView:
+        """Return what a poll shows if it overlapped a suspension. The closed sockets of a suspended server are no sign of a crash."""
+        has_overlapped = self.fences.suspends_at(now) or (self.continued_at is not None and has_passed(started_at, self.continued_at))
+        if not has_overlapped or observed.state in (ServiceState.DOWN, ServiceState.PRIMARY):
+            return observed
+        return self._suspended_service()
+
+    def _suspended_service(self) -> ServiceView:
+        last = self.service
+        return ServiceView(
+            ServiceState.HUNG,
+            sentence="it is suspended because its lease expired",
+            sealed=last.sealed,
+            is_append_only=last.is_append_only,
+            replication_name=last.replication_name,
+        )
+
+    def note_suspended(self, now: Instant) -> None:
+        if self.service.state is not ServiceState.DOWN:
+            self.apply_service_poll(self._suspended_service(), now)
+
+    def note_continued(self, deadline: Instant, now: Instant) -> None:
+        """Record the end of a suspension. The time for which the service has not responded counts from now."""
+        self.fences = replace(self.fences, armed_deadline=deadline, watchdog_refusal="", is_suspended=False)
+        self.service = replace(self.service, since=now)
+        self.continued_at = now
 
     def note_outcome(self, command: Command, ok: bool, ended: Instant, sentence: str) -> None:
         """Record a command's outcome and count consecutive failures. For hooks, only failures of the same event are consecutive."""

@@ -42,6 +42,7 @@ _STATE_TEXTS: Mapping[Situation, str] = {
     Situation.BLIND: "{node} cannot reach the coordinator",
     Situation.STRAY_PRIMARY: "{service} on {node} accepts writes without a lease",
     Situation.LATE: "the lease of {node} has expired, but {service} may still accept writes",
+    Situation.SUSPENDED: "{service} on {node} is suspended until its expired lease is renewed or taken over",
     Situation.LEADING: "{node} holds the lease and is the {primary}",
     Situation.FAILSAFE: "{node} cannot renew its lease in the coordinator, and remains the {primary} in failsafe mode",
     Situation.PROMOTING: "{node} holds the lease, but {service} is not promoted yet",

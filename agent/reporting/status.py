@@ -582,6 +582,8 @@ class WatchdogStatus:
     oom_protected: str = ""
     device: str = ""
     """The watchdog device that resets the machine: `yes` with its timeout, or why it is not in use. Empty if none is configured."""
+    suspension: str = ""
+    """Whether a primary is suspended instead of killed when its lease expires. Empty until this node has had a primary."""
 
     @property
     def protections(self) -> dict[str, str]:
@@ -591,6 +593,7 @@ class WatchdogStatus:
             "real-time priority": self.real_time,
             "OOM protection": self.oom_protected,
             "device": self.device,
+            "suspension": self.suspension,
         }
         return {name: state for name, state in states.items() if state}
 

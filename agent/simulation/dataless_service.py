@@ -133,6 +133,7 @@ class LeaderOnlyAdapter(SimulatedService):
     """The adapter for `runs: leader`. `_is_ready` means that this agent process prepared the service, and nothing has changed since."""
 
     guarded_as = TargetKind.FOLDER
+    suspend = None  # type: ignore[assignment]  # so that it does not implement SupportsSuspension
     _is_ready = False
 
     async def read(self, timeout_s: float) -> ServiceView:  # noqa: ARG002 - nothing can time out

@@ -57,6 +57,12 @@ def freeze_service(world: World, host: Host, fault: FaultEvent) -> None:
     world.after(fault.length_s, thaw)
 
 
+def continue_service(world: World, host: Host, _: FaultEvent) -> None:
+    """Send SIGCONT to all processes of the service, as systemd does after a SIGTERM."""
+    host.database.is_frozen = host.database.is_suspended = False
+    world.invariants.check_writers()
+
+
 def foreign_start(world: World, host: Host, _: FaultEvent) -> None:
     """Start the service outside the agent, as systemd, Docker or an operator might."""
     if host.is_member and host.is_up and (host.database.sealed or world.plan.has_kernel_layer):
@@ -162,6 +168,12 @@ def freeze_agent_and_watchdog(world: World, host: Host, fault: FaultEvent) -> No
     freeze_agent(world, host, fault)
 
 
+def deny_suspension(world: World, host: Host, fault: FaultEvent) -> None:
+    """Restart the watchdog as one that can only kill, like that of an earlier release."""
+    host.watchdog.can_suspend = False
+    kill_watchdog(world, host, fault)
+
+
 # ------------------------------------------------------------------ the host
 
 
@@ -199,6 +211,14 @@ def cut(world: World, pairs: list[tuple[str, str]], fault: FaultEvent) -> None:
 def isolate(world: World, host: Host, fault: FaultEvent) -> None:
     others = [name for name in world.hosts if name != host.name]
     cut(world, [(host.name, other) for other in others] + [(other, host.name) for other in others], fault)
+
+
+def isolate_all(world: World, host: Host, fault: FaultEvent) -> None:
+    """Drop all messages, for long enough that the lease expires. A suspended primary may get a stray SIGCONT meanwhile."""
+    length_s = fault.length_s + host.spec.terms.ttl_s
+    cut(world, [(one, other) for one in world.hosts for other in world.hosts if one != other], replace(fault, length_s=length_s))
+    if fault.pick < 0.2:
+        world.after(length_s - 0.5, lambda: continue_service(world, host, fault))
 
 
 def deafen(world: World, host: Host, fault: FaultEvent) -> None:
@@ -455,11 +475,12 @@ def _end_pause(world: World) -> None:
 INJECTORS: Mapping[str, Injector] = {
     injector.__name__: injector
     for injector in (
-        *(crash_service, crash_loop, freeze_service, foreign_start, out_of_reach, stubborn, data_disk_full, outdate, damage_data),
+        *(crash_service, crash_loop, freeze_service, continue_service, foreign_start),
+        *(out_of_reach, stubborn, data_disk_full, outdate, damage_data),
         *(kill_agent, kill_agent_for_long, kill_agent_at_step, freeze_agent),
-        *(kill_watchdog, freeze_watchdog, freeze_agent_and_watchdog),
+        *(kill_watchdog, freeze_watchdog, freeze_agent_and_watchdog, deny_suspension),
         *(power_cycle, power_off, reboot),
-        *(isolate, deafen, mute, cut_pair, cut_from_consul, storm),
+        *(isolate, isolate_all, deafen, mute, cut_pair, cut_from_consul, storm),
         *(kill_consul_leader, stop_consul, slow_consul, stale_consul, end_session, delete_key, restore_snapshot),
         *(lose_state, restore_disk, state_disk_full, state_disk_slow),
         *(stall_data_disk, stall_state_disk, stall_system_disks, occupy_checkpointer),

@@ -31,6 +31,8 @@ class Surroundings(Protocol):
 
     def on_fence(self, host: Host, cause: str) -> None: ...
 
+    def on_suspension(self, host: Host) -> None: ...
+
     def on_restore(self, host: Host) -> None: ...
 
     def on_topology_change(self) -> None: ...
@@ -47,7 +49,7 @@ class Host(Machine):
         self.port = SimulatedPort(self)
         self.vip = HostVip(self)
         self.database = surroundings.new_database(self)
-        self.watchdog = HostWatchdog(self, self.database, self._fence_by_watchdog, lambda: self.agent)
+        self.watchdog = HostWatchdog(self, self.database, self._fence_by_watchdog, self._change_suspension, lambda: self.agent)
         self.snapshots: list[DiskSnapshot] = []
         self.agent: AgentProcess | None = None
         self._exited_agents: list[AgentProcess] = []
@@ -103,6 +105,17 @@ class Host(Machine):
             self.fence_service(f"the watchdog: {cause}")
         self.remove_vip("the watchdog")
 
+    def _change_suspension(self, is_suspended: bool) -> None:
+        """Suspend or continue the service on behalf of the watchdog."""
+        database = self.database
+        self.scheduler.log_event(self.name, "service.suspended" if is_suspended else "service.continued", "by the watchdog")
+        database.is_suspended = database.has_closed_sockets = is_suspended
+        if is_suspended:
+            self.remove_vip("the watchdog")
+        else:
+            database.is_frozen = False
+        self._surroundings.on_suspension(self)
+
     def notify_agent_of_exit(self) -> None:
         """Report that a process of the service has exited, which makes the agent poll it."""
         agent = self.agent
@@ -120,7 +133,7 @@ class Host(Machine):
         def finish() -> None:
             if not self.is_up or database.promoting != promotion_id:
                 return
-            if self.is_frozen or database.is_frozen or self.is_promotion_stuck or database.stalled_since_s is not None:
+            if self.is_frozen or database.is_stopped or self.is_promotion_stuck or database.stalled_since_s is not None:
                 scheduler.after(0.2, finish)
                 return
             scheduler.log_event(self.name, "service.promoted", database.end_promotion(timeline, is_requester_running=requester.is_running))

@@ -65,6 +65,10 @@ class Database:
     sealed: bool = True
     initialised: bool = True
     is_frozen: bool = False
+    is_suspended: bool = False
+    """Whether its agent or its watchdog has stopped its processes."""
+    has_closed_sockets: bool = False
+    """Whether the watchdog has disconnected its clients and closed its listening sockets."""
     is_busy: bool = False
     """Whether it is unresponsive because of load."""
     is_stopping: bool = False
@@ -115,6 +119,11 @@ class Database:
         return self.state is not ServiceState.DOWN
 
     @property
+    def is_stopped(self) -> bool:
+        """Whether its processes do not run, because of a fault or a suspension."""
+        return self.is_frozen or self.is_suspended
+
+    @property
     def streamed_writes(self) -> list[int]:
         """The writes of a Redis replica that has received them since it started."""
         return []
@@ -131,7 +140,7 @@ class Database:
     @property
     def is_serving(self) -> bool:
         """Whether the server responds as the primary to a client that reaches it."""
-        return self.state is ServiceState.PRIMARY and not self.is_frozen
+        return self.state is ServiceState.PRIMARY and not self.is_stopped and not self.has_closed_sockets
 
     @property
     def seems_active(self) -> bool | None:
@@ -157,10 +166,10 @@ class Database:
 
         Return None if the server does not respond.
         """
-        if self.is_frozen:
-            return None
-        if not self.is_running:
+        if not self.is_running or self.has_closed_sockets:
             return False, "it refuses connections"
+        if self.is_stopped:
+            return None
         return (True, "the server accepts writes") if self.state is ServiceState.PRIMARY else (False, "it is a standby")
 
     # ------------------------------------------------------------------ processes
@@ -176,6 +185,8 @@ class Database:
         self.promoting = None
         self.effective_lsn = None
         self.is_frozen = False
+        self.is_suspended = False
+        self.has_closed_sockets = False
         self.is_busy = False
         self.is_stopping = False
         self.senders.clear()
@@ -243,7 +254,7 @@ class Database:
     @property
     def can_send_wal(self) -> bool:
         """Whether a standby can stream from this server."""
-        return self.is_running and not self.is_frozen
+        return self.is_running and not self.is_stopped
 
     def has_diverged_from(self, promotions: Iterable[Promotion]) -> bool:
         """Return whether it has writes past the point at which the newest timeline, or an ancestor of it, began."""

@@ -215,7 +215,7 @@ class RedisServer(Database):
 
         If this server is itself a replica, it sends nothing while its link to the primary is down.
         """
-        return not self.is_frozen and (self.state is ServiceState.PRIMARY or (self.is_running and self.receiving))
+        return not self.is_stopped and (self.state is ServiceState.PRIMARY or (self.is_running and self.receiving))
 
     def accepts_standby(self, standby: Database) -> bool:
         """Return whether the replica can continue with a partial resynchronisation."""
@@ -246,7 +246,7 @@ class RedisReplication(Replication):
         for host in self.cluster.members:
             server = host.database
             is_due = every_s is not None and self.cluster.now_s % every_s < 0.1
-            if is_due and isinstance(server, RedisServer) and server.is_running and not server.is_frozen and not server.is_full:
+            if is_due and isinstance(server, RedisServer) and server.is_running and not server.is_stopped and not server.is_full:
                 server.save()
 
     def _connect(self, database: Database, source: Database) -> bool:
@@ -291,12 +291,12 @@ class SimulatedRedisAdapter(SimulatedService):
         now_s = self._cluster.now_s
         assert isinstance(server, RedisServer)
         is_due = self._cluster.plan.appends and now_s - self._last_recorded_s >= RECORD_INTERVAL_S
-        if is_due and server.is_running and not server.is_frozen and server.timeline:
+        if is_due and server.is_running and not server.is_stopped and server.timeline:
             self._last_recorded_s = now_s
             server.recorded_positions = [*server.recorded_positions[1 - MAX_RECORDED_POSITIONS :], server.position]
         if self._last_primary_position is not None and not server.is_running:
             server.recorded_positions = [*server.recorded_positions[1 - MAX_RECORDED_POSITIONS :], self._last_primary_position]
-        if not server.is_frozen:
+        if not server.is_stopped:
             self._last_primary_position = server.position if self._cluster.plan.appends and server.is_writable else None
 
     def _record_role(self, role: ServiceState) -> None:
@@ -372,7 +372,7 @@ class SimulatedRedisAdapter(SimulatedService):
 
     async def _demote(self, server: RedisServer, guard: Guard) -> bool:
         """Return whether the server is verified to be a replica."""
-        if not server.is_running or server.is_frozen or self._cluster.rng.random() < self._cluster.action_failures:
+        if not server.is_running or server.is_stopped or self._cluster.rng.random() < self._cluster.action_failures:
             return False
         server.demote()
         await guard.step("unpause")

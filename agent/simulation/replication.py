@@ -25,19 +25,19 @@ class Replication:
         """Advance one step: clients write, standbys receive and reply, and commits are acknowledged."""
         databases = [host.database for host in self.cluster.members]
         for database in databases:
-            if database.is_writable and not database.is_frozen and database.can_write_wal:
+            if database.is_writable and not database.is_stopped and database.can_write_wal:
                 self._write_count += 1
                 database.log.append(self._write_count)
                 self.cluster.written_wall_s[self._write_count] = UNIX_TIME_S + self.cluster.now_s
         for database in databases:
             self._receive(database)
         for database in databases:
-            if database.is_running and not database.is_frozen:
+            if database.is_running and not database.is_stopped:
                 self._drop_senders(database)
             self.acknowledge(database)
 
     def _source(self, database: Database) -> Database | None:
-        if database.state is not ServiceState.STANDBY or database.upstream is None or database.is_frozen or database.promoting is not None:
+        if database.state is not ServiceState.STANDBY or database.upstream is None or database.is_stopped or database.promoting is not None:
             return None
         host = self.cluster.hosts.get(database.upstream)
         if host is None or not host.is_up or host.is_frozen:
@@ -82,7 +82,7 @@ class Replication:
             other = self.cluster.hosts[name]
             is_streaming = other.database.receiving and other.database.upstream == database.host.name
             can_disconnect = other.is_up and not other.is_frozen and self.cluster.network.can_send(name, database.host.name)
-            has_disconnected = can_disconnect and not is_streaming and not other.database.is_frozen
+            has_disconnected = can_disconnect and not is_streaming and not other.database.is_stopped
             has_timed_out = self.cluster.now_s - sender.replied_s > SENDER_TIMEOUT_S
             if has_disconnected or has_timed_out:
                 del database.senders[name]

@@ -64,9 +64,9 @@ class SimulatedService:
 
     async def read(self, timeout_s: float) -> ServiceView:
         database = self._database
-        if database.is_frozen:
+        if database.is_stopped:
             await asyncio.sleep(timeout_s)
-            if self._database.is_frozen:
+            if self._database.is_stopped:
                 return self._view(database, ServiceState.HUNG)
         return self._view(database, database.state)
 
@@ -129,7 +129,7 @@ class SimulatedService:
 
     def _require_running(self) -> Database:
         database = self._database
-        if not database.is_running or database.is_frozen:
+        if not database.is_running or database.is_stopped:
             raise ActionError("it does not answer")
         return database
 
@@ -171,18 +171,18 @@ class SimulatedService:
         if self._host.refuses_to_stop:
             raise ActionError("it does not stop")
         await self._wait_while(lambda: database.is_running and database.stalled_since_s is not None, DISK_TIMEOUT_S)
-        if database.is_frozen:
+        if database.is_stopped:
             await asyncio.sleep(STOP_TIMEOUT_S)
         is_slow = self._cluster.plan.has_slow_shutdowns and database.is_serving
         if is_slow:
             self._host.begin_stop(self._host.shutdown_s + 2 * STOP_TIMEOUT_S)
             await self._sleep_between(0.5 * self._host.shutdown_s, self._host.shutdown_s)
-        is_clean = database.is_running and not database.is_frozen
+        is_clean = database.is_running and not database.is_stopped
         if is_clean:
             await Polling(STOP_TIMEOUT_S, POLL_S).until(lambda: not self._has_lagging_standby(database))
         is_clean = is_clean and database.is_running and not self._has_lagging_standby(database)
         position = database.position
-        if database.is_running and not database.is_frozen:
+        if database.is_running and not database.is_stopped:
             database.shut_down()
         standbys = [self._cluster.hosts[name] for name in database.senders] if is_slow else []
         self._host.kill_service("stopped")
@@ -198,6 +198,11 @@ class SimulatedService:
     async def fence(self, guard: Guard) -> None:  # noqa: ARG002 - nothing may delay a fence
         await self._sleep_between(0.002, 0.03)
         self._host.fence_service("its agent")
+
+    async def suspend(self) -> None:
+        await self._sleep_between(0.002, 0.03)
+        self._database.is_suspended = self._database.is_running
+        self._invariants.on_fence(self._host, "suspended by its agent")
 
     async def stop_receiving(self, guard: Guard) -> Position:
         database = self._require_running()
@@ -236,7 +241,7 @@ class SimulatedService:
     async def prepare_promotion(self, sync_names: tuple[str, ...] | None) -> None:
         await self._sleep_between(0.01, 0.06)
         database = self._database
-        if database.state is ServiceState.STANDBY and not database.is_frozen and not database.is_checkpointer_busy:
+        if database.state is ServiceState.STANDBY and not database.is_stopped and not database.is_checkpointer_busy:
             database.sync_names = sync_names or ()
 
     async def rejoin(self, leader: str, mode: RejoinMode, guard: Guard) -> None:
@@ -291,7 +296,7 @@ class SimulatedService:
     def _require_primary(self, leader: str) -> Database:
         host = self._cluster.hosts[leader]
         is_reachable = host.is_up and not host.is_frozen and self._cluster.network.are_linked(self._host.name, leader)
-        if not is_reachable or host.database.state is not ServiceState.PRIMARY or host.database.is_frozen:
+        if not is_reachable or host.database.state is not ServiceState.PRIMARY or host.database.is_stopped:
             raise ActionError(f"{leader} does not answer as a primary")
         return host.database
 

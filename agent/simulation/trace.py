@@ -168,7 +168,7 @@ def _describe_host(world: World, host: Host) -> Iterator[str]:
     if host.is_frozen:
         yield "frozen"
     database = host.database
-    frozen = " FROZEN" if database.is_frozen else ""
+    frozen = " SUSPENDED" if database.is_suspended else " FROZEN" if database.is_frozen else ""
     yield f"service {database.state.value}{frozen}{database.describe()}"
     if host.serves_clients:
         yield "SERVES CLIENTS"

@@ -20,6 +20,7 @@ from agent.watchdog import deadline as rules
 from agent.watchdog.deadline import Deadline, GroupState, Moment, Refusal, Target, TargetKind
 
 RESTART_S = 0.1
+SUSPENSION_POLL_S = 0.075
 FENCE_DURATION_S = (0.001, 0.03)
 TIMEOUT_S = 2.0
 MAX_RECONNECT_DELAY_S = 0.2
@@ -28,18 +29,30 @@ MAX_RECONNECT_DELAY_S = 0.2
 class HostWatchdog:
     """The watchdog process. It guards only registered services, and remembers registrations across its own restart."""
 
-    def __init__(self, host: Machine, database: Database, fence: Callable[[str], None], agent: Callable[[], AgentProcess | None]) -> None:
+    def __init__(
+        self,
+        host: Machine,
+        database: Database,
+        fence: Callable[[str], None],
+        change_suspension: Callable[[bool], None],
+        agent: Callable[[], AgentProcess | None],
+    ) -> None:
         self._host = host
         self._scheduler = host.scheduler
         self._database = database
         self._fence_host = fence
+        self._change_suspension = change_suspension
         self._current_agent = agent
         self.state: GroupState | None = None
         self.is_alive = True
         self.is_frozen = False
+        self.can_suspend = True
+        """False for a watchdog of an earlier release, or without the privilege."""
         self.generation = 0
         """A counter that increases with each restart."""
         self._is_fencing = False
+        self._has_suspended = False
+        self._is_poll_scheduled = False
         self._is_provisional = False
         self.last_deadline: Instant | None = None
         """The last deadline that the agent handed over in this boot."""
@@ -64,7 +77,7 @@ class HostWatchdog:
             self.state = GroupState(previous.target)
             if previous.deadline is not None and previous.paused:
                 self.state = rules.restore_pause(self.state, previous.deadline)
-            elif previous.deadline is not None and not previous.latched and not was_provisional:
+            elif previous.deadline is not None and rules.is_counting_down(previous) and not was_provisional:
                 self.state = rules.restore_deadline(self.state, previous.deadline, self.now())
                 self._schedule_deadline_check()
             self._schedule_poll()
@@ -112,9 +125,28 @@ class HostWatchdog:
         self.state = rules.expire(self.state, self.now())
         if self.state.latched:
             self._fence("its deadline passed")
+        elif self.state.suspended_until is not None:
+            self._keep_suspended(self.state)
         elif rules.must_hold(self.state, self.now()) and self._database.seems_active:
             self.state = rules.begin_fence(self.state)
             self._fence("it was writable without a valid deadline")
+
+    def _keep_suspended(self, state: GroupState) -> None:
+        """Suspend the service, or verify that it is still suspended. Otherwise kill it."""
+        database = self._database
+        if database.is_running and not database.has_closed_sockets and not self._has_suspended:
+            self._has_suspended = True
+            self._change_suspension(True)  # noqa: FBT003
+        if not (database.is_suspended and database.has_closed_sockets):
+            self.state = rules.begin_fence(state)
+            self._fence("it was not stopped during its suspension")
+        elif not self._is_poll_scheduled:
+            self._is_poll_scheduled = True
+            self._scheduler.after(SUSPENSION_POLL_S, self._poll_suspended_service)
+
+    def _poll_suspended_service(self) -> None:
+        self._is_poll_scheduled = False
+        self.enforce()
 
     def _fence(self, cause: str) -> None:
         if self._is_fencing:
@@ -176,21 +208,36 @@ class HostWatchdog:
     def hand_over(self, deadline: Deadline) -> GroupState | Refusal:
         if self.state is None:
             return Refusal.UNKNOWN_GROUP
-        result = rules.hand_over(self.state, deadline, self.now(), proven_not_writable=self._is_proven_not_writable)
-        if not isinstance(result, Refusal):
-            self.state = result
-            self._is_provisional = False
-            self.last_deadline = Instant(*deadline.at)
-            self._schedule_deadline_check()
+        return self._move_deadline(rules.hand_over(self.state, deadline, self.now(), proven_not_writable=self._is_proven_not_writable))
+
+    def end_suspension(self, deadline: Deadline) -> GroupState | Refusal:
+        return Refusal.UNKNOWN_GROUP if self.state is None else self._move_deadline(rules.end_suspension(self.state, deadline, self.now()))
+
+    def _move_deadline(self, result: GroupState | Refusal) -> GroupState | Refusal:
+        if isinstance(result, Refusal):
+            return result
+        assert self.state is not None
+        assert result.deadline is not None
+        was_suspended = self.state.suspended_until is not None
+        self.state = result
+        self._is_provisional = self._has_suspended = False
+        self.last_deadline = Instant(*result.deadline.at)
+        self._schedule_deadline_check()
+        if was_suspended:
+            self._change_suspension(False)  # noqa: FBT003
         return result
 
-    def pause(self, epoch: int) -> GroupState | Refusal:
-        if self.state is None:
-            return Refusal.UNKNOWN_GROUP
-        result = rules.pause(self.state, epoch, self.now())
+    def apply(self, transition: Callable[[GroupState, Moment], GroupState | Refusal]) -> GroupState | Refusal:
+        """Carry out a request that changes only the state, and then enforce that state."""
+        result = Refusal.UNKNOWN_GROUP if self.state is None else transition(self.state, self.now())
         if not isinstance(result, Refusal):
             self.state = result
+            if result.latched or result.suspended_until is not None:
+                self.enforce()
         return result
+
+    def abandon_suspension(self) -> None:
+        self.apply(lambda state, _: rules.abandon_suspension(state))
 
     def release(self) -> GroupState | Refusal:
         if self.state is None:
@@ -200,6 +247,7 @@ class HostWatchdog:
             self.state = None
             self.last_deadline = None
             return released_state
+        self.abandon_suspension()
         result = rules.disarm(self.state, self.now(), proven_not_writable=self._is_proven_not_writable)
         if not isinstance(result, Refusal):
             self.state = result
@@ -255,6 +303,7 @@ class WatchdogConnection:
 
     async def adopt(self, group: str) -> Armed | None:  # noqa: ARG002
         await self._send(TIMEOUT_S)
+        self._watchdog.abandon_suspension()
         state = self._watchdog.state
         if state is None or state.latched or state.deadline is None:
             return None
@@ -267,7 +316,23 @@ class WatchdogConnection:
 
     async def pause(self, group: str, epoch: int) -> None:  # noqa: ARG002
         await self._send(TIMEOUT_S)
-        self._raise_if_refused(self._watchdog.pause(epoch))
+        self._raise_if_refused(self._watchdog.apply(lambda state, now: rules.pause(state, epoch, now)))
+
+    async def allow_suspension(self, group: str, epoch: int, limit_s: float, timeout_s: float) -> None:  # noqa: ARG002
+        await self._send(timeout_s)
+        if not self._watchdog.can_suspend:
+            raise WatchdogError("the watchdog cannot suspend the service")
+        limit_ns = int(limit_s * rules.NANOSECONDS)
+        self._raise_if_refused(self._watchdog.apply(lambda state, now: rules.allow_suspension(state, epoch, limit_ns, now)))
+
+    async def suspend(self, group: str, epoch: int, timeout_s: float) -> None:  # noqa: ARG002
+        await self._send(timeout_s)
+        self._raise_if_refused(self._watchdog.apply(lambda state, now: rules.suspend(state, epoch, now)))
+
+    async def end_suspension(self, group: str, epoch: int, deadline: Instant, nonce: str, timeout_s: float) -> Armed:  # noqa: ARG002
+        await self._send(timeout_s)
+        self._raise_if_refused(self._watchdog.end_suspension(Deadline(epoch, Moment(deadline.boot_ns, deadline.raw_ns), nonce)))
+        return Armed(epoch, deadline, nonce)
 
     async def release(self, group: str) -> None:  # noqa: ARG002
         await self._send(TIMEOUT_S)

@@ -55,6 +55,11 @@ class World(Cluster):
     def on_fence(self, host: Host, cause: str) -> None:
         self.invariants.on_fence(host, cause)
 
+    def on_suspension(self, host: Host) -> None:
+        if host.database.is_suspended:
+            self.invariants.on_fence(host, "suspended by the watchdog")
+        self.invariants.check_writers()
+
     def _on_commit(self, consul: Consul, commit: Commit) -> None:
         record = lease_in(commit.after)
         if record is not None and record.epoch > self.highest_epoch:

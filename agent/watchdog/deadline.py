@@ -6,6 +6,9 @@ expires. An expired deadline latches until the service is proven fenced. A new e
 that is proven not writable, so a service that never stopped is not carried from one lease into the next. Only a group's first lease may
 adopt a service that is already writable.
 
+If the agent has allowed it for the epoch, the service is *suspended* at the deadline instead, and killed only after a time limit. An
+ordinary new deadline does not end a suspension. That takes a request of its own (see "Suspension" in docs/protocol.md).
+
 A service without a valid deadline is *held*: it is fenced every time it is found writable (level-triggered). Only a pause prevents that,
 and only in the epoch that was paused.
 """
@@ -74,6 +77,10 @@ class GroupState(NamedTuple):
     """Whether the deadline has passed or a fence was requested, and the service is not yet proven fenced."""
     paused: bool = False
     """Whether `deadline`'s epoch is paused. Until it is armed again, the deadline does not expire and the service is not held."""
+    suspension_limit_ns: int = 0
+    """For how long the service may be suspended when `deadline` passes. With 0, it is killed at once."""
+    suspended_until: Moment | None = None
+    """When the suspended service is killed, or None if it is not suspended."""
 
 
 class Refusal(Enum):
@@ -81,6 +88,9 @@ class Refusal(Enum):
 
     LATCHED = "the deadline expired or fencing was requested, and fencing is not yet confirmed"
     PASSED = "the deadline has already expired, and the service is being fenced"
+    SUSPENDED = "the service is suspended because its deadline has expired"
+    NOT_SUSPENDED = "the service is not suspended in this epoch"
+    NO_SUSPENSION = "a suspension was not allowed in this epoch"
     ALREADY_OVER = "the new deadline is in the past"
     TOO_FAR = "the new deadline is more than ten minutes ahead"
     BACKWARDS = "a deadline can only be extended"
@@ -108,25 +118,76 @@ def remaining_ns(at: Moment, now: Moment) -> int:
 
 def is_valid(state: GroupState, now: Moment) -> bool:
     """Return whether the service may be writable now under a deadline that has not passed."""
-    return state.deadline is not None and not state.latched and not state.paused and not has_passed(state.deadline.at, now)
+    return is_counting_down(state) and not is_due(state, now)
+
+
+def is_counting_down(state: GroupState) -> bool:
+    """Return whether a deadline is armed, and has been neither paused nor acted on."""
+    return state.deadline is not None and not state.latched and not state.paused and state.suspended_until is None
 
 
 def is_due(state: GroupState, now: Moment) -> bool:
-    """Return whether an armed deadline has passed and has not been latched yet."""
-    return state.deadline is not None and not state.latched and not state.paused and has_passed(state.deadline.at, now)
+    """Return whether an armed deadline has passed and has not been acted on yet."""
+    return state.deadline is not None and is_counting_down(state) and has_passed(state.deadline.at, now)
 
 
 def must_hold(state: GroupState, now: Moment) -> bool:
-    """Return whether the service must be fenced if it is writable, because there is neither a valid deadline nor a pause."""
-    return not state.paused and not is_valid(state, now)
+    """Return whether the service must be fenced if it is writable, because there is no valid deadline, pause or suspension."""
+    return not state.paused and state.suspended_until is None and not is_valid(state, now)
 
 
 def expire(state: GroupState, now: Moment) -> GroupState:
-    """Return the state marked as latched if its deadline has passed, and otherwise unchanged.
+    """Return the state marked as suspended or latched if its deadline or its suspension has run out, and otherwise unchanged.
 
     A latched state accepts no new deadline until the service is proven fenced.
     """
-    return state._replace(latched=True) if is_due(state, now) else state
+    if is_due(state, now):
+        return _suspended(state, now) if state.suspension_limit_ns else state._replace(latched=True)
+    return begin_fence(state) if state.suspended_until is not None and has_passed(state.suspended_until, now) else state
+
+
+def _suspended(state: GroupState, now: Moment) -> GroupState:
+    return state._replace(suspended_until=Moment(now.boot_ns + state.suspension_limit_ns, now.raw_ns + state.suspension_limit_ns))
+
+
+def allow_suspension(state: GroupState, epoch: int, limit_ns: int, now: Moment) -> GroupState | Refusal:
+    """Return the state in which the service is suspended, for at most `limit_ns`, whenever a deadline of this epoch passes."""
+    if refusal := _expiry_refusal(state, now):
+        return refusal
+    if needs_proof(state, epoch):
+        return Refusal.NOT_ARMED
+    return Refusal.TOO_FAR if limit_ns > MAX_DEADLINE_AHEAD_NS else state._replace(suspension_limit_ns=limit_ns)
+
+
+def suspend(state: GroupState, epoch: int, now: Moment) -> GroupState | Refusal:
+    """Suspend the service at the request of the agent, whose own deadline may be the earlier one. Repeating this is harmless."""
+    if state.latched:
+        return Refusal.LATCHED
+    if needs_proof(state, epoch) or state.paused or not state.suspension_limit_ns:
+        return Refusal.NO_SUSPENSION
+    return _suspended(state, now) if state.suspended_until is None else state
+
+
+def end_suspension(state: GroupState, new: Deadline, now: Moment) -> GroupState | Refusal:
+    """Return the state in which a suspended service continues until a new deadline of the same epoch, or the reason for refusing."""
+    if state.suspended_until is None or has_passed(state.suspended_until, now) or needs_proof(state, new.epoch):
+        return Refusal.NOT_SUSPENDED
+    return _range_refusal(new, now) or extend(state._replace(suspended_until=None), new)
+
+
+def _expiry_refusal(state: GroupState, now: Moment) -> Refusal | None:
+    """Return why the deadline can no longer be changed, or None if it can."""
+    if state.latched:
+        return Refusal.LATCHED
+    if state.suspended_until is not None:
+        return Refusal.SUSPENDED
+    return Refusal.PASSED if is_due(state, now) else None
+
+
+def _range_refusal(new: Deadline, now: Moment) -> Refusal | None:
+    if has_passed(new.at, now):
+        return Refusal.ALREADY_OVER
+    return Refusal.TOO_FAR if max(new.at.boot_ns - now.boot_ns, new.at.raw_ns - now.raw_ns) > MAX_DEADLINE_AHEAD_NS else None
 
 
 def begin_fence(state: GroupState) -> GroupState:
@@ -134,12 +195,16 @@ def begin_fence(state: GroupState) -> GroupState:
 
     This is used when the agent requests a fence, or a service without a deadline is found writable.
     """
-    return state._replace(deadline=None, latched=True, paused=False)
+    return _disarmed(state)._replace(latched=True)
 
 
 def mark_fenced(state: GroupState) -> GroupState:
     """Clear the latch and the deadline, once all of the service's processes were seen to be gone."""
-    return state._replace(deadline=None, latched=False, paused=False)
+    return _disarmed(state)
+
+
+def _disarmed(state: GroupState) -> GroupState:
+    return GroupState(state.target, state.highest_epoch)
 
 
 def needs_proof(state: GroupState, epoch: int) -> bool:
@@ -156,14 +221,8 @@ def hand_over(state: GroupState, new: Deadline, now: Moment, *, proven_not_writa
     The new deadline extends the current one, ends a pause or arms an epoch. A deadline that has expired is never extended, because another
     node may already be taking over.
     """
-    if state.latched:
-        return Refusal.LATCHED
-    if is_due(state, now):
-        return Refusal.PASSED
-    if has_passed(new.at, now):
-        return Refusal.ALREADY_OVER
-    if max(new.at.boot_ns - now.boot_ns, new.at.raw_ns - now.raw_ns) > MAX_DEADLINE_AHEAD_NS:
-        return Refusal.TOO_FAR
+    if refusal := _expiry_refusal(state, now) or _range_refusal(new, now):
+        return refusal
     if needs_proof(state, new.epoch):
         return arm(state, new, proven_not_writable=proven_not_writable)
     return extend(state, new)
@@ -178,7 +237,7 @@ def arm(state: GroupState, new: Deadline, *, proven_not_writable: bool) -> Group
         return Refusal.OLDER_EPOCH
     if not proven_not_writable:
         return Refusal.NOT_PROVEN
-    return state._replace(highest_epoch=new.epoch, deadline=new, paused=False)
+    return GroupState(state.target, new.epoch, new)
 
 
 def adopt(state: GroupState, first: Deadline, now: Moment) -> GroupState | Refusal:
@@ -188,11 +247,7 @@ def adopt(state: GroupState, first: Deadline, now: Moment) -> GroupState | Refus
     """
     if state != GroupState(state.target):
         return Refusal.NOT_PROVEN
-    if has_passed(first.at, now):
-        return Refusal.ALREADY_OVER
-    if max(first.at.boot_ns - now.boot_ns, first.at.raw_ns - now.raw_ns) > MAX_DEADLINE_AHEAD_NS:
-        return Refusal.TOO_FAR
-    return state._replace(highest_epoch=first.epoch, deadline=first)
+    return _range_refusal(first, now) or state._replace(highest_epoch=first.epoch, deadline=first)
 
 
 def extend(state: GroupState, new: Deadline) -> GroupState | Refusal:
@@ -213,10 +268,8 @@ def pause(state: GroupState, epoch: int, now: Moment) -> GroupState | Refusal:
 
     The pause must already be committed in the lease. Nothing is fenced until a deadline is armed again.
     """
-    if state.latched:
-        return Refusal.LATCHED
-    if is_due(state, now):
-        return Refusal.PASSED
+    if refusal := _expiry_refusal(state, now):
+        return refusal
     if state.deadline is None or state.deadline.epoch != epoch:
         return Refusal.NOT_ARMED
     return state._replace(paused=True)
@@ -241,13 +294,16 @@ def disarm(state: GroupState, now: Moment, *, proven_not_writable: bool) -> Grou
 
     The service must be proven not writable. From then on, it is fenced whenever it is found writable.
     """
-    if state.latched:
-        return Refusal.LATCHED
-    if is_due(state, now):
-        return Refusal.PASSED
+    if refusal := _expiry_refusal(state, now):
+        return refusal
     if not proven_not_writable:
         return Refusal.NOT_PROVEN
-    return state._replace(deadline=None, paused=False)
+    return _disarmed(state)
+
+
+def abandon_suspension(state: GroupState) -> GroupState:
+    """Return the state in which a suspended service is killed, because no agent will continue it. Any other state is unchanged."""
+    return state if state.suspended_until is None else begin_fence(state)
 
 
 def is_idle(state: GroupState) -> bool:

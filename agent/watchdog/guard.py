@@ -1,8 +1,8 @@
 """Guards the registered groups. Each iteration fences those whose deadline has expired, then checks those without a deadline.
 
 The order matters: kill first, then reply and log. Fencing makes one kill attempt per iteration instead of looping, so a group whose
-processes will not exit never delays another group's deadline. deadline.py has the rules, process.py kills, and evidence.py detects
-writability. The kernel fence needs nothing from here, because it expires at the same deadline on its own.
+processes will not exit never delays another group's deadline. deadline.py has the rules, process.py kills, suspension.py suspends,
+and evidence.py detects writability. The kernel fence needs nothing from here, because it expires at the same deadline on its own.
 """
 
 from __future__ import annotations
@@ -22,6 +22,8 @@ from agent.watchdog.process import kill_once
 from agent.watchdog.protocol import (
     MAX_GROUPS,
     Acknowledged,
+    AllowSuspension,
+    Continue,
     Done,
     Fenced,
     GroupReport,
@@ -32,7 +34,10 @@ from agent.watchdog.protocol import (
     Release,
     Reply,
     Report,
+    SuspendNow,
+    SuspensionRequest,
 )
+from agent.watchdog.suspension import Suspension, suspension_objection
 from agent.watchdog.targets import can_kill, is_active, kill_target
 
 A = TypeVar("A")
@@ -93,7 +98,7 @@ class Guard:
     def armed_deadlines(self) -> dict[str, Deadline]:
         """Return the deadlines that a restarted watchdog may continue. A first lease that may still be refused is not among them."""
         states = ((group, watch.state) for group, watch in self._watches.items() if not watch.is_provisional)
-        return {group: state.deadline for group, state in states if state.deadline and not state.latched and not state.paused}
+        return {group: state.deadline for group, state in states if state.deadline and rules.is_counting_down(state)}
 
     def register(self, request: Register) -> Reply:
         """Start guarding a service.
@@ -208,6 +213,55 @@ class Guard:
         watch.longest_lease_ns = max(watch.longest_lease_ns if is_same_epoch else 0, rules.remaining_ns(deadline.at, read_clocks()))
         return Acknowledged(deadline.epoch, deadline.at.boot_ns, deadline.at.raw_ns, deadline.nonce)
 
+    def change_suspension(self, request: SuspensionRequest) -> Reply:
+        """Allow, begin or end a suspension."""
+        watch = self._watches.get(request.group)
+        if watch is None:
+            return _refused(Refusal.UNKNOWN_GROUP)
+        if isinstance(request, Continue):
+            return self._continue(request, watch)
+        return self._suspend(request, watch) if isinstance(request, SuspendNow) else self._allow_suspension(request, watch)
+
+    def _allow_suspension(self, request: AllowSuspension, watch: GuardedGroup) -> Reply:
+        try:
+            objection = self._on_disk(request.group, suspension_objection, watch.state.target)
+        except BlockingIOError:
+            objection = "the server's directory does not respond"
+        if objection:
+            return Refused("host", objection)
+        result = rules.allow_suspension(watch.state, request.epoch, max(0, int(request.limit_s * NANOSECONDS)), read_clocks())
+        if isinstance(result, Refusal):
+            return _refused(result)
+        watch.state = result
+        return Done()
+
+    def _suspend(self, request: SuspendNow, watch: GuardedGroup) -> Reply:
+        """Reply once the processes are stopped, which normally takes two scans. Their clients are disconnected afterwards."""
+        result = rules.suspend(watch.state, request.epoch, read_clocks())
+        if isinstance(result, Refusal):
+            return _refused(result)
+        watch.state = result
+        while not watch.state.latched and not (watch.suspension and watch.suspension.is_stopped):  # a suspension has a time limit
+            self._advance_suspension(request.group, watch, read_clocks())
+        return _refused(Refusal.LATCHED) if watch.state.latched else Done()
+
+    def _continue(self, request: Continue, watch: GuardedGroup) -> Reply:
+        deadline = Deadline(request.epoch, Moment(request.boot_ns, request.raw_ns), request.nonce)
+        result = rules.end_suspension(watch.state, deadline, read_clocks())
+        if isinstance(result, Refusal):
+            return _refused(result)
+        suspension = watch.suspension or Suspension(watch.state.target)
+        try:
+            self._on_disk(request.group, suspension.end, deadline.at)
+        except OSError as error:
+            self._kill_suspended(request.group, watch, error)
+            return Refused("host", f"cannot continue the server ({error.strerror})")
+        watch.state = result
+        watch.suspension = None
+        watch.lease_end = deadline.at
+        self._log(f"continued {request.group} after {(read_clocks().raw_ns - suspension.began.raw_ns) / NANOSECONDS:.1f} s")
+        return Acknowledged(deadline.epoch, deadline.at.boot_ns, deadline.at.raw_ns, deadline.nonce)
+
     def pause(self, request: Pause) -> Reply:
         """Begin a pause. It is saved first, because a pause must survive a restart of the watchdog."""
         watch = self._watches.get(request.group)
@@ -226,6 +280,7 @@ class Guard:
             return _refused(Refusal.UNKNOWN_GROUP)
         if watch.is_provisional and not watch.state.latched:
             return self._unregister(request.group)
+        watch.state = rules.abandon_suspension(watch.state)
         is_proven_not_writable = self._is_proven_not_writable(request.group)
         return self._apply_transition(
             request.group, watch, lambda: rules.disarm(watch.state, read_clocks(), proven_not_writable=is_proven_not_writable)
@@ -281,10 +336,13 @@ class Guard:
         is_budget_used_up = now.raw_ns - watch.fence.began.raw_ns >= watch.state.target.fence_budget_s * NANOSECONDS
         return Fenced(watch.fence.left, len(watch.fence.killed)) if is_budget_used_up else None
 
-    def report_group(self, group: str) -> Reply:
-        """Return the state of this group."""
+    def adopt(self, group: str) -> Reply:
+        """Return the state of this group to an agent that has started. That agent cannot continue a suspended service."""
         watch = self._watches.get(group)
-        return _refused(Refusal.UNKNOWN_GROUP) if watch is None else _report(group, watch)
+        if watch is None:
+            return _refused(Refusal.UNKNOWN_GROUP)
+        watch.state = rules.abandon_suspension(watch.state)
+        return _report(group, watch)
 
     def report(self) -> Report:
         """Return the state of all groups."""
@@ -299,6 +357,8 @@ class Guard:
             watch.state = rules.expire(watch.state, now)
             if watch.state.latched:
                 self._attempt_kill(group, watch, "the lease expired")
+            elif watch.state.suspended_until is not None:
+                self._advance_suspension(group, watch, now)
         for group, watch in self._watches.items():
             self._finish_fence(group, watch)
             if watch.fence is not None and watch.fence.is_over_budget:  # clients must not reach processes that cannot be killed
@@ -310,9 +370,33 @@ class Guard:
             pauses = {name: watch.state.deadline for name, watch in self._watches.items() if watch.state.paused and watch.state.deadline}
             self._next_save_ns = 0 if self._save_pauses(pauses) else now.raw_ns + NANOSECONDS
 
+    def _advance_suspension(self, group: str, watch: GuardedGroup, now: Moment) -> None:
+        """Do the next step of a suspension, if one is due. Any failure turns it into a kill."""
+        suspension = watch.suspension = watch.suspension or Suspension(watch.state.target)
+        was_complete = suspension.is_complete
+        if was_complete and now.raw_ns < watch.next_poll_ns:
+            return
+        watch.next_poll_ns = now.raw_ns + POLL_INTERVAL_NS
+        try:
+            self._on_disk(group, Suspension.advance, suspension)
+        except (OSError, MemoryError) as error:
+            self._kill_suspended(group, watch, error)
+            return
+        if suspension.is_stopped:
+            watch.lease_end = None
+        if suspension.is_complete and not was_complete:
+            self._remove_addresses(group, watch)
+            duration_ms = (read_clocks().raw_ns - suspension.began.raw_ns) / MILLISECOND_NS
+            self._log(f"suspended {group} because the lease expired ({len(suspension.pids)} processes stopped in {duration_ms:.1f} ms)")
+
+    def _kill_suspended(self, group: str, watch: GuardedGroup, error: OSError | MemoryError) -> None:
+        watch.state = rules.begin_fence(watch.state)
+        self._attempt_kill(group, watch, f"the lease expired, and {getattr(error, 'strerror', None) or 'the suspension failed'}")
+
     def _attempt_kill(self, group: str, watch: GuardedGroup, cause: str) -> None:
         """Make one attempt to kill the service's processes, if one is due."""
         now = read_clocks()
+        watch.suspension = None
         fence = watch.fence or Fence(now, cause)
         if now.raw_ns < fence.next_attempt_ns:
             return
@@ -446,6 +530,8 @@ def _wait_ns(watch: GuardedGroup, now: Moment) -> int:
     state = watch.state
     if state.latched:
         return watch.fence.next_attempt_ns - now.raw_ns if watch.fence else 0
+    if state.suspended_until is not None:
+        return watch.next_poll_ns - now.raw_ns if watch.suspension and watch.suspension.is_complete else 0
     if rules.must_hold(state, now):
         return watch.next_poll_ns - now.raw_ns
     if state.deadline is None or state.paused:
@@ -503,6 +589,8 @@ def _report(group: str, watch: GuardedGroup) -> GroupReport:
     state = watch.state
     if state.latched:
         phase = "fencing"
+    elif state.suspended_until is not None:
+        phase = "suspended"
     elif state.paused:
         phase = "paused"
     else:

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from agent.watchdog.deadline import NANOSECONDS, GroupState, Moment, Target
 from agent.watchdog.protocol import Fenced
+from agent.watchdog.suspension import Suspension
 
 
 class Fence(NamedTuple):
@@ -31,6 +32,7 @@ class GuardedGroup:
     def __init__(self, target: Target) -> None:
         self.state = GroupState(target)
         self.fence: Fence | None = None
+        self.suspension: Suspension | None = None
         self.last_result = Fenced(0, 0)
         self.fence_count = 0
         self.last_fence_ms = 0.0
@@ -39,7 +41,7 @@ class GuardedGroup:
         self.address_problem = ""
         """Why the last removal of an address failed. It is kept so that it is logged only once."""
         self.lease_end: Moment | None = None
-        """The last deadline that was handed over. Unlike `state.deadline`, it is kept during a fence until that is proven."""
+        """The last deadline that was handed over. Unlike `state.deadline`, it is kept until a fence or suspension is proven."""
         self.is_provisional = False
         """Whether the service was adopted while running and has had only its first deadline, so that its lease may still be refused."""
         self.longest_lease_ns = 0

@@ -1,4 +1,4 @@
-"""Linux calls that a Python built against an old C library lacks, such as conda-forge's and uv's. All raise OSError."""
+"""Linux calls that Python lacks, at least if it was built against an old C library, as conda-forge's and uv's are. All raise OSError."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ import signal
 
 _SYS_PIDFD_SEND_SIGNAL = 424
 _SYS_PIDFD_OPEN = 434
+_SYS_PIDFD_GETFD = 438
 _RWF_NOWAIT = 8
 _LIBC = ctypes.CDLL(None, use_errno=True)
 
@@ -25,6 +26,17 @@ def pidfd_send_signal(pidfd: int, number: int) -> None:
         signal.pidfd_send_signal(pidfd, number)
     else:
         _checked(_LIBC.syscall(*map(ctypes.c_long, (_SYS_PIDFD_SEND_SIGNAL, pidfd, number, 0, 0))))
+
+
+def pidfd_getfd(pidfd: int, descriptor: int) -> int:
+    """Return a copy of another process's descriptor."""
+    return _checked(_LIBC.syscall(*map(ctypes.c_long, (_SYS_PIDFD_GETFD, pidfd, descriptor, 0))))
+
+
+def abort_connection(descriptor: int) -> None:
+    """Reset a TCP connection that another process keeps open, by connecting it to an address of the family AF_UNSPEC."""
+    address = bytes(16)
+    _checked(_LIBC.connect(descriptor, address, len(address)))
 
 
 def read_without_waiting(descriptor: int, buffer: bytearray) -> int:

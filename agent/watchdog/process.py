@@ -34,6 +34,8 @@ REQUIRED_EMPTY_SCANS = 3
 
 It can miss a child that was forked after /proc was listed, by a parent that exited before it was examined.
 """
+FLAGS_FIELD = 6
+PF_EXITING = 0x4
 _LISTING = _thread.allocate_lock()
 """The agent's threads share the descriptor of /proc and its position, so each of two concurrent listings would miss processes."""
 
@@ -102,10 +104,15 @@ def is_hidden(pid: int) -> bool:
 
 def kill_once(data_dir: str, uid: int, main_process: PidAndStartTime | None = None) -> tuple[int, ...]:
     """Scan once, send SIGKILL to each process found, and return their pids. It never blocks."""
+    return signal_once(data_dir, uid, signal.SIGKILL, main_process)
+
+
+def signal_once(data_dir: str, uid: int, number: signal.Signals, main_process: PidAndStartTime | None = None) -> tuple[int, ...]:
+    """Scan once, send the signal to each process found, and return their pids, parents first."""
     process_filter = _build_filter(data_dir, uid, main_process)
     pids = _parents_first(_scan(process_filter))
     for pid in pids:
-        _kill(pid, process_filter)
+        _send(pid, number, process_filter)
     return pids
 
 
@@ -165,6 +172,20 @@ def is_killed_but_blocked(pid: int) -> bool:
     except (OSError, ValueError):
         return False
     return states - {b"Z"} == {b"D"}
+
+
+def is_stopped(pid: int) -> bool | None:
+    """Return whether the process is stopped, or must stop before it runs its own code again. Return None if it is exiting or gone.
+
+    The state is read last, because the kernel clears the pending signal at the moment when it stops the process.
+    """
+    try:
+        if _stat_fields(pid)[0] == b"T" or int(_status_field(f"/proc/{pid}", b"ShdPnd"), 16) >> (signal.SIGSTOP - 1) & 1:
+            return True
+        fields = _stat_fields(pid)
+    except (FileNotFoundError, ProcessLookupError):
+        return None
+    return None if int(fields[FLAGS_FIELD]) & PF_EXITING else fields[0] in {b"T", b"t"}
 
 
 def _status_field(directory: str, name: bytes) -> bytes:
@@ -314,26 +335,26 @@ def _read_proc(path: str) -> bytes:
         os.close(fd)
 
 
-def _kill(pid: int, process_filter: ProcessFilter) -> None:
-    """Send SIGKILL through a pidfd. The process is checked again after the pidfd is opened, so that a reused pid is never killed."""
+def _send(pid: int, number: signal.Signals, process_filter: ProcessFilter) -> None:
+    """Send a signal through a pidfd. The process is checked again after the pidfd is opened, so that a reused pid never gets it."""
     try:
         fd = pidfd_open(pid)
     except OSError as error:
         if error.errno in {errno.ENOSYS, errno.EPERM, errno.EMFILE, errno.ENFILE, errno.ENOMEM}:
-            _kill_by_pid(pid)  # it matched microseconds ago, and sparing it would be the greater risk
+            _send_by_pid(pid, number)  # it matched microseconds ago, and sparing it would be the greater risk
         return
     try:
         if _matches(pid, process_filter):
-            pidfd_send_signal(fd, signal.SIGKILL)
+            pidfd_send_signal(fd, number)
     except OSError as error:
         if error.errno in {errno.ENOSYS, errno.EINVAL}:
-            _kill_by_pid(pid)
+            _send_by_pid(pid, number)
     finally:
         os.close(fd)
 
 
-def _kill_by_pid(pid: int) -> None:
+def _send_by_pid(pid: int, number: signal.Signals) -> None:
     try:
-        os.kill(pid, signal.SIGKILL)
+        os.kill(pid, number)
     except OSError:
         return  # it has exited or may not be killed; the next scan shows which

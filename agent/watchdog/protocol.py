@@ -70,8 +70,33 @@ class HandOver(NamedTuple):
     nonce: str
 
 
+class AllowSuspension(NamedTuple):
+    """Suspend the service, for at most `limit_s`, when a deadline of this epoch passes. It is refused if that could not be done."""
+
+    group: str
+    epoch: int
+    limit_s: float
+
+
+class SuspendNow(NamedTuple):
+    """Suspend the service, unless that has begun already. The reply is sent when its processes are stopped."""
+
+    group: str
+    epoch: int
+
+
+class Continue(NamedTuple):
+    """Continue the suspended service, and allow it to be writable until this deadline."""
+
+    group: str
+    epoch: int
+    boot_ns: int
+    raw_ns: int
+    nonce: str
+
+
 class Adopt(NamedTuple):
-    """Request the armed deadline, when an agent starts."""
+    """Request the armed deadline, when an agent starts. A suspended service is killed."""
 
     group: str
 
@@ -113,7 +138,8 @@ class UseDevice(NamedTuple):
     """The time without a keepalive after which the device should reset the host. The device may choose another timeout."""
 
 
-Request = Hello | Register | HandOver | Adopt | FenceNow | Pause | Release | Unregister | Status | UseDevice
+SuspensionRequest = AllowSuspension | SuspendNow | Continue
+Request = Hello | Register | HandOver | SuspensionRequest | Adopt | FenceNow | Pause | Release | Unregister | Status | UseDevice
 
 # ------------------------------------------------------------------ replies
 
@@ -154,7 +180,7 @@ class Fenced(NamedTuple):
 
 
 class GroupReport(NamedTuple):
-    """The state of one group. `phase` is held, armed, paused or fencing. Without a deadline, its fields are 0 and empty."""
+    """The state of one group. `phase` is held, armed, paused, suspended or fencing. Without a deadline, its fields are 0 and empty."""
 
     group: str
     data_dir: str
@@ -178,7 +204,7 @@ class Report(NamedTuple):
 
 
 class Refused(NamedTuple):
-    """The request changed nothing. `reason` is a Refusal's name in lower case, or `malformed`, `busy`, `forbidden` or `device`."""
+    """The request changed nothing. `reason` is a Refusal's name in lower case, or `malformed`, `busy`, `forbidden`, `device` or `host`."""
 
     reason: str
     sentence: str
@@ -190,6 +216,9 @@ _REQUESTS: dict[str, type[Request]] = {
     "hello": Hello,
     "register": Register,
     "hand_over": HandOver,
+    "allow_suspension": AllowSuspension,
+    "suspend_now": SuspendNow,
+    "continue": Continue,
     "adopt": Adopt,
     "fence_now": FenceNow,
     "suspend": Pause,  # its name in released versions

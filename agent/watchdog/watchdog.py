@@ -36,6 +36,8 @@ from agent.watchdog.protocol import (
     Release,
     Reply,
     Request,
+    Status,
+    SuspensionRequest,
     Unregister,
     UseDevice,
 )
@@ -44,7 +46,7 @@ from agent.watchdog.state_directory import StateDirectory, StateDirectoryError
 USAGE = """\
 usage: quorate watchdog --state-dir DIR
 
-Fence this node's services: kill a service when its lease expires, or when it accepts writes without a lease.
+Fence this node's services: suspend or kill a service when its lease expires, and kill it when it accepts writes without a lease.
 DIR is the node's state directory, the same as the agent's (state_dir/NODE). It must exist, and only one watchdog can use it.
 Run the watchdog as the agent's user or as root. It needs CAP_NET_ADMIN to remove a VIP.
 
@@ -191,23 +193,26 @@ class Watchdog:
     def _dispatch(self, client: socket.socket, request: Request) -> Reply | None:
         if isinstance(request, HandOver):
             return self._guard.hand_over(request)
+        if isinstance(request, SuspensionRequest):
+            return self._guard.change_suspension(request)
         if isinstance(request, FenceNow):
             return self._fence_now(client, request.group)
         if isinstance(request, UseDevice):
             return self._use_device(request)
         if isinstance(request, Hello):
             return self._greeting()
+        if isinstance(request, Status):
+            return self._guard.report()._replace(device=self._feeder.report)
+        return self._change_group(request)
+
+    def _change_group(self, request: Register | Adopt | Pause | Release | Unregister) -> Reply:
         if isinstance(request, Register):
             return self._guard.register(request)
         if isinstance(request, Adopt):
-            return self._guard.report_group(request.group)
+            return self._guard.adopt(request.group)
         if isinstance(request, Pause):
             return self._guard.pause(request)
-        if isinstance(request, Release):
-            return self._guard.release(request)
-        if isinstance(request, Unregister):
-            return self._guard.unregister(request.group)
-        return self._guard.report()._replace(device=self._feeder.report)
+        return self._guard.release(request) if isinstance(request, Release) else self._guard.unregister(request.group)
 
     def _use_device(self, request: UseDevice) -> Reply:
         if self._guard.is_fencing() and self._feeder.would_disarm(request):

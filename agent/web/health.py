@@ -47,6 +47,7 @@ SITUATIONS_BY_STATUS: Mapping[Status, tuple[Situation | SentinelSituation, ...]]
         Situation.AWAITING_SITE,
         Situation.STRAY_PRIMARY,
         Situation.LATE,
+        Situation.SUSPENDED,
         Situation.CRASHED,
         Situation.HUNG,
         Situation.EXPIRED,

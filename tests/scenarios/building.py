@@ -327,6 +327,8 @@ class SceneBuilder:
             kernel_epoch=section.pop("kernel_epoch", epoch if FenceLayer.KERNEL in available else None),
             kernel_problem=section.pop("kernel_problem", ""),
             watchdog_restarted_at=None if restarted == "none" else instant(restarted),
+            suspendable_epoch=epoch if section.pop("suspendable", default=False) else None,
+            is_suspended=section.pop("suspended", default=False),
         )
         section.close()
         return fences

@@ -142,6 +142,8 @@ FENCES = any_subset(
     standing=st.sampled_from([[], ["seal", "watchdog"]]),
     watchdog_alive=st.booleans(),
     paused=st.booleans(),
+    suspendable=st.booleans(),
+    suspended=st.sampled_from([False, False, True]),
     armed=st.one_of(st.just("none"), st.fixed_dictionaries({"epoch": st.sampled_from(EPOCHS), "deadline": DEADLINES})),
 )
 VOTE = any_subset(down=st.booleans(), epoch=st.sampled_from(EPOCHS))

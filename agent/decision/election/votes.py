@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from agent.decision.context import Context
-from agent.decision.election.quorum import FRESH_PERIODS
+from agent.decision.election.quorum import FRESH_PERIODS, has_heartbeat_since
 from agent.decision.lease import Terms
 from agent.decision.view import Observation, VoteView
 from agent.toolkit.instant import observer_elapsed_s
@@ -82,7 +82,18 @@ def should_vote_down(ctx: Context) -> bool:
         and _is_leader_down(ctx)
         and not _has_voted_down(ctx)
         and not ctx.is_promised_to_holder
+        and has_waited_for_the_leader(ctx)
     )
+
+
+def has_waited_for_the_leader(ctx: Context) -> bool:
+    """Return whether the leader has had time to renew or reacquire its lease since this node regained access to the coordinator.
+
+    After a stall of all hosts, a suspended primary looks like a dead one. The wait is short unless its agent has shown that it is alive.
+    """
+    since = ctx.view.coordination.connected_since
+    periods = FRESH_PERIODS if has_heartbeat_since(ctx.leader, since) else 1
+    return since is not None and observer_elapsed_s(since, ctx.now) >= periods * ctx.group.renew_s
 
 
 def should_withdraw_vote(ctx: Context) -> bool:

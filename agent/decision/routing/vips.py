@@ -7,7 +7,7 @@ outage: the address expires by itself, and the next leader does not assign one f
 
 from __future__ import annotations
 
-from agent.decision import conditions, safeguards
+from agent.decision import conditions, safeguards, suspension
 from agent.decision.command import (
     AssignVips,
     FenceService,
@@ -49,7 +49,10 @@ def must_remove(ctx: Context) -> bool:
 
 
 def _waits_for_a_fence(ctx: Context) -> bool:
-    """Return whether the service is being fenced, or is about to be. The VIP stays until then, so that its last packets reach clients."""
+    """Return whether the service is being fenced, or is about to be. The VIP stays until then, so that its last packets reach clients.
+
+    The watchdog removes the VIP of a suspended service.
+    """
     if not ctx.may_be_writable or not (
         ctx.is_past_deadline or conditions.is_writable_without_lease(ctx) or conditions.must_fence_remaining_processes(ctx)
     ):
@@ -153,7 +156,7 @@ def has_failed(ctx: Context) -> bool:
 
     It is always False if no hook is configured for errors.
     """
-    if HookRole.ERROR not in ctx.group.hooks or ctx.is_busy(Resource.SERVICE):
+    if HookRole.ERROR not in ctx.group.hooks or ctx.is_busy(Resource.SERVICE) or suspension.is_waiting(ctx):
         return False
     if ctx.state is ServiceState.PRIMARY:
         return bool(ctx.view.service.unhealthy_reason)

@@ -221,6 +221,9 @@ class PostgresAdapter:
         self._reader.server.exiting = action.exiting
         return Position(stopped.timeline, stopped.at_least_lsn) if stopped.clean else None
 
+    async def suspend(self) -> None:
+        await self._reader.server.suspend(self._fence_budget_s)
+
     async def fence(self, guard: Guard) -> None:
         await Fence(self._instance, self._session, self._fence_budget_s).apply(guard)
 

@@ -253,6 +253,9 @@ class RedisAdapter:
             await self._reader.record_stop(final_position)
         return final_position
 
+    async def suspend(self) -> None:
+        await self._reader.server.suspend(self._fence_budget_s)
+
     async def fence(self, guard: Guard) -> None:
         await Fence(self._instance, self._fence_budget_s).apply(guard)
 

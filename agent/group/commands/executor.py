@@ -19,7 +19,7 @@ from agent.decision import command as kinds
 from agent.decision.command import Command, CommandResult, FenceService, FollowLeader, RejoinService, RemoveVips, Resource
 from agent.decision.lease import LeaseRecord
 from agent.decision.view import InFlight
-from agent.group.commands import failsafe, lease, orders, receipts, remote_fence, routing, service, votes
+from agent.group.commands import failsafe, lease, orders, receipts, remote_fence, routing, service, suspension, votes
 from agent.group.context import ExecutorContext
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import QuorateError
@@ -47,6 +47,8 @@ EXECUTORS: Mapping[type[Command], CommandHandler] = {
     kinds.WriteReceipt: receipts.write_receipt,
     kinds.FenceRemotely: remote_fence.fence_remotely,
     kinds.FenceService: service.fence,
+    kinds.SuspendService: suspension.suspend,
+    kinds.ContinueService: suspension.continue_service,
     kinds.StopService: service.stop,
     kinds.StartService: service.start,
     kinds.StopReceiving: service.stop_receiving,

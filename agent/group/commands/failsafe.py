@@ -2,7 +2,8 @@
 
 Each round queries all voters in parallel, with one nonce and a short timeout. The deadline moves as soon as enough have acknowledged, not
 at the end of the round, so a dead voter does not devalue the others' replies. Each acknowledgement is dated by its request. One that
-arrives after the deadline, or for a lease that is no longer held, is ignored. This module makes no decisions.
+arrives after the deadline is ignored unless the primary is suspended, as is one for a lease that is no longer held. This module makes no
+decisions.
 """
 
 from __future__ import annotations
@@ -116,7 +117,7 @@ async def _request_from(context: ExecutorContext, voter: str, request: PromiseRe
 
 
 async def _record_promise(context: ExecutorContext, epoch: int, voter: str, sent_at: Instant) -> None:
-    """Record an acknowledgement. It counts only in its own epoch, before the deadline, and if no release has been sent since."""
+    """Record an acknowledgement. It counts only while the lease that it was requested for is still valid."""
     held_lease = _valid_lease(context, epoch)
     if held_lease is not None:
         context.runtime_state.held_lease = failsafe.with_promise(held_lease, voter, sent_at)
@@ -131,8 +132,12 @@ async def _arm_if_extended(context: ExecutorContext, previous: HeldLease) -> Non
 
 
 def _valid_lease(context: ExecutorContext, epoch: int) -> HeldLease | None:
-    """Return the lease that this node holds for `epoch`, or None if there is none, it has expired or it is being released."""
+    """Return the lease that this node holds for `epoch`, or None if there is none or it is being released.
+
+    An expired lease counts only while its primary is suspended.
+    """
     held_lease = context.runtime_state.held_lease
     if held_lease is None or held_lease.epoch != epoch or held_lease.is_releasing or held_lease.deadline is None:
         return None
-    return None if has_passed(held_lease.deadline, context.clock.now()) else held_lease
+    now = context.clock.now()
+    return None if has_passed(held_lease.deadline, now) and not context.runtime_state.fences.suspends_at(now) else held_lease

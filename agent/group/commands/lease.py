@@ -20,8 +20,10 @@ from agent.decision.election.quorum import is_fresh
 from agent.decision.group import FenceLayer
 from agent.decision.high_water_mark import HighWaterMark
 from agent.decision.lease import Attempt, HeldLease, LeaseRecord, LeaseState
+from agent.decision.suspension import SUSPENSION_LIMIT_S
 from agent.decision.transaction import Transaction
-from agent.decision.view import IntentKind
+from agent.decision.view import IntentKind, ServiceState
+from agent.engines.contract import SupportsSuspension
 from agent.group.commands.routing import renew_vips
 from agent.group.context import ExecutorContext, Watchdog
 from agent.group.fences.watchdog_client import Armed
@@ -31,6 +33,8 @@ from agent.toolkit.instant import Instant, has_passed, remaining_s
 
 MIN_TIMEOUT_S = 0.2
 HAND_OVER_TIMEOUT_S = 0.5
+SUSPENSION_RETRY_S = 30.0
+"""Each request makes the watchdog scan /proc."""
 
 
 async def bootstrap_group(context: ExecutorContext, command: BootstrapGroup) -> str:
@@ -291,7 +295,7 @@ async def _apply_commit(context: ExecutorContext, record: LeaseRecord, index: in
 async def arm_fences(context: ExecutorContext) -> None:
     """Pass the lease's deadline to the watchdog, and then pass the deadline that it acknowledged to the kernel fence and the VIPs.
 
-    If the watchdog does not acknowledge it, the previous deadline stays in force.
+    If the watchdog does not acknowledge it, the previous deadline stays in force. It acknowledges none for a suspended service.
     """
     held_lease = context.runtime_state.held_lease
     if held_lease is None or held_lease.deadline is None or held_lease.record.state is not LeaseState.HELD:
@@ -305,6 +309,31 @@ async def arm_fences(context: ExecutorContext) -> None:
     elif context.kernel is not None and deadline is not None:
         await context.kernel.arm(held_lease.epoch, deadline)
     await renew_vips(context)
+    await _allow_suspension(context, held_lease.epoch)
+
+
+async def _allow_suspension(context: ExecutorContext, epoch: int) -> None:
+    """Ask the watchdog to suspend the running primary at its deadline instead of killing it, unless it has agreed or just refused."""
+    runtime_state = context.runtime_state
+    fences = runtime_state.fences
+    is_guarded = fences.armed_epoch == epoch and not fences.paused and runtime_state.service.state is ServiceState.PRIMARY
+    if (
+        context.watchdog is None
+        or not is_guarded
+        or fences.suspendable_epoch == epoch
+        or not isinstance(context.service, SupportsSuspension)
+    ):
+        return
+    now = context.clock.now()
+    if runtime_state.suspension_retry_at is not None and not has_passed(runtime_state.suspension_retry_at, now):
+        return
+    try:
+        await context.watchdog.allow_suspension(runtime_state.group.name, epoch, SUSPENSION_LIMIT_S, HAND_OVER_TIMEOUT_S)
+    except WatchdogError:
+        runtime_state.suspension_retry_at = now.after(SUSPENSION_RETRY_S)
+        return
+    if runtime_state.fences.armed_epoch == epoch:
+        runtime_state.fences = replace(runtime_state.fences, suspendable_epoch=epoch)
 
 
 async def _arm_watchdog(context: ExecutorContext, epoch: int, deadline: Instant, nonce: str) -> bool:

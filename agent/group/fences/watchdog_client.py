@@ -19,6 +19,8 @@ from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
+import structlog
+
 import agent
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import WatchdogError
@@ -32,6 +34,8 @@ from agent.watchdog import protocol
 from agent.watchdog.deadline import TargetKind
 from agent.watchdog.protocol import Reply, Request
 
+log = structlog.get_logger()
+
 START_TIMEOUT_S = 3.0
 TIMEOUT_S = 2.0
 RECHECK_TIMEOUT_S = 1.0
@@ -41,10 +45,19 @@ STALL_THRESHOLD_S = 0.1
 POLL_INTERVAL_S = 0.01
 MAX_LOG_BYTES = 256 * 1024
 NO_DEVICE = protocol.UseDevice("", 0)
+TOO_OLD_TO_SUSPEND = "the watchdog is of an earlier release; restart it"
 INHERITED_VARIABLES = ("PATH", "LD_LIBRARY_PATH", "LANG")
 """The only environment variables that a spawned watchdog inherits. It gets no secrets and no notification socket."""
 
 _ReplyT = TypeVar("_ReplyT", bound=Reply)
+
+
+class Rejected(WatchdogError):
+    """The watchdog has refused a request, and changed nothing."""
+
+    def __init__(self, refusal: protocol.Refused) -> None:
+        super().__init__(f"the watchdog rejected the request: {refusal.sentence}")
+        self.refusal = refusal
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +85,7 @@ class WatchdogClient:
         self._has_timed_out = False
         """Whether the watchdog failed to answer the last request."""
         self._recheck_task: asyncio.Task[None] | None = None
+        self._suspensions: dict[str, str] = {}
         self.on_death: Callable[[], None] | None = None
 
     @property
@@ -83,6 +97,11 @@ class WatchdogClient:
     def greeting(self) -> protocol.Greeting | None:
         """The watchdog's identity and self-protection status, or None if it is not connected."""
         return self._greeting if self.alive else None
+
+    @property
+    def suspension(self) -> str:
+        """`yes` if the watchdog can suspend this node's primaries, or why it cannot. Empty until this node has had a primary."""
+        return min(self._suspensions.values(), key=lambda state: state == "yes", default="")
 
     # ------------------------------------------------------------------ connecting
 
@@ -138,6 +157,7 @@ class WatchdogClient:
             self._disconnect()
             raise
         self._greeting = greeting
+        self._suspensions = {}
         await self._configure_device(greeting)
 
     async def _configure_device(self, greeting: protocol.Greeting) -> None:
@@ -239,12 +259,33 @@ class WatchdogClient:
 
     async def hand_over(self, group: str, epoch: int, deadline: Instant, nonce: str, timeout_s: float) -> Armed:
         """Arm or move the deadline, and return the one now in force. Raises WatchdogError if it is refused or the outcome is unknown."""
-        request = protocol.HandOver(group, epoch, deadline.boot_ns, deadline.raw_ns, nonce)
+        return await self._send_deadline(protocol.HandOver(group, epoch, deadline.boot_ns, deadline.raw_ns, nonce), timeout_s)
+
+    async def _send_deadline(self, request: protocol.HandOver | protocol.Continue, timeout_s: float) -> Armed:
         reply = await self._request(request, protocol.Acknowledged, timeout_s)
-        if (reply.epoch, reply.boot_ns, reply.raw_ns, reply.nonce) != (epoch, deadline.boot_ns, deadline.raw_ns, nonce):
+        if reply != (request.epoch, request.boot_ns, request.raw_ns, request.nonce):
             self._on_connection_lost()
             raise WatchdogError("the watchdog acknowledged a different deadline than the one that was sent")
-        return Armed(epoch, deadline, nonce)
+        return Armed(reply.epoch, Instant(reply.boot_ns, reply.raw_ns), reply.nonce)
+
+    async def allow_suspension(self, group: str, epoch: int, limit_s: float, timeout_s: float) -> None:
+        """Have the service suspended instead of killed when a deadline of this epoch passes."""
+        try:
+            await self._request(protocol.AllowSuspension(group, epoch, limit_s), protocol.Done, timeout_s)
+        except Rejected as error:
+            reason = TOO_OLD_TO_SUSPEND if error.refusal.reason == "malformed" else error.refusal.sentence
+            if reason != self._suspensions.get(group):
+                log.warning("watchdog.cannot_suspend", group=group, reason=reason)
+            self._suspensions[group] = reason
+            raise
+        self._suspensions[group] = "yes"
+
+    async def suspend(self, group: str, epoch: int, timeout_s: float) -> None:
+        await self._request(protocol.SuspendNow(group, epoch), protocol.Done, timeout_s)
+
+    async def end_suspension(self, group: str, epoch: int, deadline: Instant, nonce: str, timeout_s: float) -> Armed:
+        """Continue the suspended service until this deadline."""
+        return await self._send_deadline(protocol.Continue(group, epoch, deadline.boot_ns, deadline.raw_ns, nonce), timeout_s)
 
     async def adopt(self, group: str) -> Armed | None:
         """Return the group's armed or paused deadline, or None if there is none or the service is being fenced."""
@@ -344,7 +385,7 @@ class WatchdogClient:
             self._on_connection_lost()
             raise WatchdogError(f"invalid reply from the watchdog: {error}") from None
         if isinstance(reply, protocol.Refused):
-            raise WatchdogError(f"the watchdog rejected the request: {reply.sentence}")
+            raise Rejected(reply)
         if not isinstance(reply, reply_type):
             self._on_connection_lost()
             raise WatchdogError(f"the watchdog replied with {type(reply).__name__} instead of {reply_type.__name__}")

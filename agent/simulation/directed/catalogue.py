@@ -33,6 +33,7 @@ from agent.simulation.directed import (
     sites,
     stalls,
     strict,
+    suspensions,
 )
 from agent.simulation.directed.scenario import start_script
 from agent.simulation.directed.schedule import DirectedSchedule
@@ -62,6 +63,7 @@ _MODULES = (
     sites,
     stalls,
     strict,
+    suspensions,
 )
 SCHEDULES = tuple(value for module in _MODULES for value in vars(module).values() if isinstance(value, DirectedSchedule))
 BY_NAME = {directed.name: directed for directed in SCHEDULES}

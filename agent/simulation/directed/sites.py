@@ -399,6 +399,21 @@ def old_site_boots(scenario: Scenario) -> Script:
     scenario.expect(scenario.world.situation_of("h1") == "awaiting_site", PROGRESS_AFTER_HEAL, "the old site does not say that it waits")
 
 
+@directed("suspended-site-returns", plan=_two_site_plan(105.0))
+def suspended_site_returns(scenario: Scenario) -> Script:
+    """The machines of the active site are paused, and run again after the other site was recovered. The link is still down."""
+    yield from _wait_for_primary_in_east(scenario)
+    _cut_off(scenario, EAST)
+    yield scenario.world.plan.spec.terms.ttl_s / 2
+    for host in hosts_in(scenario.world, EAST):
+        host.freeze()
+    yield ASSUME_DOWN_AFTER_S - 2
+    yield from _recover_west(scenario)
+    for host in hosts_in(scenario.world, EAST):
+        host.thaw()
+    yield 10.0
+
+
 @directed("standby-consul-wiped", plan=_two_site_plan(115.0))
 def standby_consul_wiped(scenario: Scenario) -> Script:
     """The lost site boots, and finds an empty Consul in the other site."""

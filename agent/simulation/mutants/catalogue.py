@@ -37,6 +37,7 @@ from agent.simulation.mutants import (
     sites,
     stalls,
     strict,
+    suspensions,
 )
 from agent.simulation.mutants.mutant import Mutant
 from agent.simulation.phases import RunResult
@@ -65,6 +66,7 @@ _MODULES = (
     sites,
     stalls,
     strict,
+    suspensions,
 )
 MUTANTS = tuple(value for module in _MODULES for value in vars(module).values() if isinstance(value, Mutant))
 BY_NAME = {mutant.name: mutant for mutant in MUTANTS}

@@ -177,6 +177,16 @@ class SteppedWatchdog:
     async def pause(self, group: str, epoch: int) -> None:  # noqa: ARG002
         self._raise_if_error(self._apply_result(rules.pause(self._host.watchdog_state, epoch, self._host.moment()), None))
 
+    async def allow_suspension(self, group: str, epoch: int, limit_s: float, timeout_s: float) -> None:  # noqa: ARG002
+        """Refuse, because this watchdog always kills."""
+        raise WatchdogError(Refusal.NO_SUSPENSION.value)
+
+    async def suspend(self, group: str, epoch: int, timeout_s: float) -> None:  # noqa: ARG002
+        raise WatchdogError(Refusal.NO_SUSPENSION.value)
+
+    async def end_suspension(self, group: str, epoch: int, deadline: Instant, nonce: str, timeout_s: float) -> Armed:  # noqa: ARG002
+        raise WatchdogError(Refusal.NOT_SUSPENDED.value)
+
     @staticmethod
     def _raise_if_error(result: object) -> None:
         if isinstance(result, WatchdogError):

@@ -19,13 +19,13 @@ import pytest
 from agent.group.fences.watchdog_client import WatchdogClient
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import WatchdogError
-from agent.watchdog import evidence, protocol
+from agent.watchdog import evidence
 from agent.watchdog.deadline_file import DeadlineFile
 from agent.watchdog.evidence import is_writable
 from tests.features import require_root
 from tests.polling import eventually_async, holds_async
 from tests.servers.postgres import PostgresServer, chown_to_os_user, copy_new_cluster
-from tests.servers.watchdog_requests import fence_now, reports_of
+from tests.servers.watchdog_requests import fence_now, kill_watchdog, reports_of, spawned_watchdog
 
 CLOCK = SystemClock()
 PR_SET_CHILD_SUBREAPER = 36
@@ -65,21 +65,10 @@ def state_dir() -> Iterator[Path]:
         kill_watchdog(Path(directory))
 
 
-def kill_watchdog(state_dir: Path) -> None:
-    with contextlib.suppress(OSError, ValueError):
-        pid = int((state_dir / protocol.LOCK_FILE).read_text())
-        if str(state_dir).encode() in Path(f"/proc/{pid}/cmdline").read_bytes():
-            os.kill(pid, signal.SIGKILL)
-
-
 @pytest.fixture
 async def client(state_dir: Path) -> AsyncIterator[WatchdogClient]:
-    connection = WatchdogClient(state_dir, CLOCK)
-    await connection.connect(spawn=True)
-    yield connection
-    await connection.close()
-    kill_watchdog(state_dir)
-    await wait_for(lambda: not connection._reap(), "its process is gone")
+    async with spawned_watchdog(state_dir) as connection:
+        yield connection
 
 
 async def wait_for(condition: Callable[[], object], what: str) -> None:

@@ -202,5 +202,11 @@ def test_leader_yields_only_to_votes_against_its_current_epoch(change: Mapping[s
 
 @pytest.mark.parametrize(("expired_s", "cause"), [(-1.1, CAUSE_EXPIRED), (-60.0, CAUSE_CRASHED)])
 def test_service_that_was_killed_at_the_deadline_has_not_crashed_although_a_late_renewal_succeeded(expired_s: float, cause: str) -> None:
+    given = merge(DOWN, {"service": {"since": "1s ago"}, "group": {"durability": "sync"}, "lease": {"sync_set": ["pg2"]}})
+    assert release_cause(context(given, unwritable_since=-1.0, last_expired_at=expired_s)) == cause
+
+
+@pytest.mark.parametrize(("expired_s", "cause"), [(-1.1, ""), (-60.0, CAUSE_CRASHED)])
+def test_asynchronous_standby_gets_the_lease_after_a_crash_but_not_after_an_expiry(expired_s, cause):
     given = merge(DOWN, {"service": {"since": "1s ago"}})
     assert release_cause(context(given, unwritable_since=-1.0, last_expired_at=expired_s)) == cause

@@ -22,7 +22,6 @@ from agent.watchdog.protocol import (
     Acknowledged,
     Done,
     Fenced,
-    GroupReport,
     HandOver,
     Pause,
     Refused,
@@ -109,9 +108,7 @@ def arm(enforcer: Guard, ahead_s: float, epoch: int = 1, group: str = "g") -> Re
 
 
 def phase(enforcer: Guard, group: str = "g") -> str:
-    report = enforcer.report_group(group)
-    assert isinstance(report, GroupReport)
-    return report.phase
+    return next(report.phase for report in enforcer.report().groups if report.group == group)
 
 
 def write_control(data_dir: Path, state: int) -> None:
@@ -255,7 +252,7 @@ def test_unkillable_process_is_reported_and_the_kill_is_retried(
     enforcer.register(registration(data_dir, budget_s=0.05))
     start_process(data_dir)
     with monkeypatch.context() as stuck:
-        stuck.setattr(process, "_kill", lambda *_: None)  # simulates a process in state D
+        stuck.setattr(process, "_send", lambda *_: None)  # simulates a process in state D
         enforcer.fence_now("g")
         enforce_until(enforcer, lambda: enforcer.fence_result("g", host.read_clocks()) == Fenced(left=1, killed=1))
         assert phase(enforcer) == "fencing"
@@ -277,10 +274,8 @@ def test_unkillable_group_does_not_delay_fencing_another(
     enforcer.register(registration(other, "b"))
     unkillable = start_process(stuck)
     pid = start_process(other)
-    real_kill = process._kill
-    monkeypatch.setattr(
-        process, "_kill", lambda victim, process_filter: None if victim == unkillable else real_kill(victim, process_filter)
-    )
+    real_kill = process._send
+    monkeypatch.setattr(process, "_send", lambda victim, *rest: None if victim == unkillable else real_kill(victim, *rest))
     enforcer.fence_now("a")
     arm(enforcer, 0.05, group="b")
     enforcer.fence_now("b")
@@ -334,7 +329,7 @@ def test_directory_of_an_armed_group_cannot_be_registered_for_another(
     assert enforcer.release(Release("g")) == Done()
     assert enforcer.register(registration(link, "renamed")) == Done()
     assert list(store.groups) == ["renamed"]
-    assert isinstance(enforcer.report_group("g"), Refused)
+    assert isinstance(enforcer.adopt("g"), Refused)
 
 
 def test_group_is_unregistered_only_in_a_pause_and_its_primary_can_then_be_adopted(
@@ -373,7 +368,7 @@ def test_requests_for_an_unregistered_group_are_refused(enforcer: Guard) -> None
         enforcer.pause(Pause("g", 1)),
         enforcer.release(Release("g")),
         enforcer.fence_now("g"),
-        enforcer.report_group("g"),
+        enforcer.adopt("g"),
         arm(enforcer, 5),
     ]
     assert replies == [unknown] * 5
@@ -529,7 +524,7 @@ def test_keepalives_are_withheld_while_a_fence_exceeds_its_budget(
     enforcer.register(registration(data_dir, budget_s=0.1))
     start_process(data_dir)
     with monkeypatch.context() as stuck:
-        stuck.setattr(process, "_kill", lambda *_: None)
+        stuck.setattr(process, "_send", lambda *_: None)
         started = host.read_clocks()
         enforcer.fence_now("g")
         assert (enforcer.keepalive_objection(started, TEN_SECONDS_NS), enforcer.is_fencing()) == ("", True)

@@ -174,7 +174,7 @@ def test_zombie_does_not_count_as_a_service_process(start: Start, tmp_path: Path
 
 def test_unkillable_process_is_reported_when_the_budget_ends(start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     start()
-    monkeypatch.setattr(process, "_kill", lambda *_: None)  # simulates a process in state D
+    monkeypatch.setattr(process, "_send", lambda *_: None)  # simulates a process in state D
     started = time.monotonic()
     assert kill_tree(str(tmp_path), UID, 0.05) == KillResult(left=1, killed=1)
     assert 0.05 <= time.monotonic() - started < WAIT_LIMIT_S
@@ -182,7 +182,7 @@ def test_unkillable_process_is_reported_when_the_budget_ends(start: Start, tmp_p
 
 def test_pid_reused_by_an_unrelated_process_is_not_killed(start: Start, tmp_path: Path) -> None:
     unrelated = start(cwd=Path("/"))
-    process._kill(unrelated.pid, process._build_filter(str(tmp_path), UID))
+    process._send(unrelated.pid, signal.SIGKILL, process._build_filter(str(tmp_path), UID))
     with pytest.raises(subprocess.TimeoutExpired):
         unrelated.wait(0.2)
 

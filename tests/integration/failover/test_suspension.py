@@ -1,0 +1,235 @@
+"""Tests of a real watchdog that suspends a real Postgres or Redis: what the clients see, and what ends the suspension."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import signal
+import socket
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+from pathlib import Path
+
+import psycopg
+import pytest
+
+from agent.group.fences.watchdog_client import Armed, Rejected, WatchdogClient
+from agent.toolkit.clock import SystemClock
+from agent.watchdog.deadline import TargetKind
+from agent.watchdog.process import is_stopped, service_pids
+from agent.watchdog.protocol import MAX_FENCE_BUDGET_S
+from tests.features import require_socket_borrowing
+from tests.polling import WAIT_LIMIT_S, eventually_async
+from tests.servers.postgres import copy_new_cluster
+from tests.servers.redis import RedisServer
+from tests.servers.watchdog_requests import reports_of, spawned_watchdog
+
+pytestmark = pytest.mark.smoke
+
+CLOCK = SystemClock()
+LONG_S = 300.0
+REDIS_PING = b"PING\r\n"
+POSTGRES_SSL_REQUEST = bytes.fromhex("0000000804d2162f")
+
+
+@dataclass
+class Guarded:
+    """A running server, with the watchdog that may suspend it. The server responds to `request` on a new connection."""
+
+    watchdog: WatchdogClient
+    data_dir: Path
+    port: int
+    socket_path: Path
+    request: bytes
+
+    async def allow(self, kind, limit_s=LONG_S, lease_s=LONG_S):
+        initial = Armed(1, CLOCK.now().after(lease_s), "first")
+        await self.watchdog.register("g", self.data_dir, self.data_dir.stat().st_uid, MAX_FENCE_BUDGET_S, kind=kind, initial=initial)
+        await self.watchdog.allow_suspension("g", 1, limit_s, WAIT_LIMIT_S)
+
+    def pids(self):
+        return service_pids(str(self.data_dir), self.data_dir.stat().st_uid)
+
+    def connect(self, family):
+        connection = socket.socket(family)
+        connection.settimeout(WAIT_LIMIT_S)
+        try:
+            connection.connect(str(self.socket_path) if family == socket.AF_UNIX else ("127.0.0.1", self.port))
+        except OSError:
+            connection.close()
+            raise
+        return connection
+
+    def ask(self, connection):
+        connection.sendall(self.request)
+        return connection.recv(100)
+
+    async def suspend(self):
+        await self.watchdog.suspend("g", 1, WAIT_LIMIT_S)
+        await eventually_async(lambda: asyncio.to_thread(lambda: not self.socket_path.exists()), what="the socket is hidden")
+
+    async def resume(self, epoch=1):
+        await self.watchdog.end_suspension("g", epoch, CLOCK.now().after(LONG_S), "next", WAIT_LIMIT_S)
+
+    async def wait_until_killed(self):
+        async def is_fenced():
+            return [(report.phase, report.fences) for report in await reports_of(self.watchdog)] == [("held", 1)]
+
+        await eventually_async(is_fenced, what="the server is killed")
+        assert self.pids() == ()
+
+
+@pytest.fixture
+async def watchdog(tmp_path) -> AsyncIterator[WatchdogClient]:
+    require_socket_borrowing()
+    async with spawned_watchdog(tmp_path) as client:
+        yield client
+
+
+@pytest.fixture
+def redis_server(redis_binary):
+    with RedisServer(redis_binary) as server:
+        server.start()
+        yield server
+
+
+@pytest.fixture
+def redis(watchdog, redis_server):
+    return Guarded(watchdog, redis_server.socket.parent, redis_server.port, redis_server.socket, REDIS_PING)
+
+
+@pytest.fixture
+def postgres_server(make_postgres):
+    server = make_postgres()
+    copy_new_cluster(server)
+    server.start()
+    return server
+
+
+@pytest.fixture
+def postgres(watchdog, postgres_server):
+    socket_path = Path(postgres_server.psql("SHOW unix_socket_directories"), f".s.PGSQL.{postgres_server.port}")
+    return Guarded(watchdog, postgres_server.data_dir, postgres_server.port, socket_path, POSTGRES_SSL_REQUEST)
+
+
+def is_ended(connection):
+    try:
+        return connection.recv(1) == b""
+    except ConnectionResetError:
+        return True
+
+
+async def assert_clients_are_turned_away_and_come_back(server):
+    families = (socket.AF_INET, socket.AF_UNIX)
+    with server.connect(socket.AF_INET) as remote, server.connect(socket.AF_UNIX) as local:
+        replies = [server.ask(remote), server.ask(local)]
+        main_pid = server.pids()[0]
+        await server.suspend()
+        assert [is_ended(remote), is_ended(local)] == [True, True]
+    assert {is_stopped(pid) for pid in server.pids()} == {True}
+    for family, error in zip(families, (ConnectionRefusedError, FileNotFoundError), strict=True):
+        with pytest.raises(error):
+            server.connect(family)
+    await server.resume()
+    for family, reply in zip(families, replies, strict=True):
+        with server.connect(family) as connection:
+            assert server.ask(connection) == reply
+    assert server.pids()[0] == main_pid
+
+
+async def test_postgres_clients_are_turned_away_and_come_back(postgres):
+    await postgres.allow(TargetKind.POSTGRES)
+    await assert_clients_are_turned_away_and_come_back(postgres)
+
+
+async def test_redis_clients_are_turned_away_and_come_back_to_the_same_data(redis, redis_server):
+    redis_server.do("SET", "unsaved", "1")
+    await redis.allow(TargetKind.NOTED)
+    await assert_clients_are_turned_away_and_come_back(redis)
+    assert redis_server.raw_reply("EXISTS", "unsaved") == ":1\r\n"
+
+
+async def test_request_that_the_server_had_not_read_is_never_carried_out(redis, redis_server):
+    await redis.allow(TargetKind.NOTED)
+    with redis.connect(socket.AF_INET) as remote, redis.connect(socket.AF_UNIX) as local:
+        assert [redis.ask(remote), redis.ask(local)] == [b"+PONG\r\n"] * 2
+        os.kill(redis.pids()[0], signal.SIGSTOP)
+        with redis.connect(socket.AF_INET) as queued_remote, redis.connect(socket.AF_UNIX) as queued_local:
+            connections = (remote, local, queued_remote, queued_local)
+            for connection in connections:
+                connection.sendall(b"INCR late\r\n")
+            await redis.suspend()
+            assert [is_ended(connection) for connection in connections] == [True] * 4
+    await redis.resume()
+    assert redis_server.raw_reply("EXISTS", "late") == ":0\r\n"
+
+
+async def test_open_transaction_is_rolled_back_without_a_crash_recovery(postgres, postgres_server):
+    postgres_server.psql("CREATE UNLOGGED TABLE orders AS SELECT 1 AS n")  # a crash recovery would empty it
+    await postgres.allow(TargetKind.POSTGRES)
+    async with await psycopg.AsyncConnection.connect(postgres_server.socket_dsn()) as connection:
+        await connection.execute("UPDATE orders SET n = 2")
+        await postgres.suspend()
+        with pytest.raises(psycopg.OperationalError):
+            await connection.commit()
+    await postgres.resume()
+    assert postgres_server.psql("SELECT n FROM orders FOR UPDATE") == "1"
+
+
+async def test_deadline_suspends_and_only_a_request_for_that_epoch_continues(redis, redis_server):
+    await redis.allow(TargetKind.NOTED, lease_s=3.0)
+    await eventually_async(lambda: asyncio.to_thread(lambda: not redis.socket_path.exists()), what="the deadline passes")
+    with pytest.raises(Rejected) as late_renewal:
+        await redis.watchdog.hand_over("g", 1, CLOCK.now().after(LONG_S), "late", WAIT_LIMIT_S)
+    with pytest.raises(Rejected) as other_epoch:
+        await redis.resume(epoch=2)
+    assert (late_renewal.value.refusal.reason, other_epoch.value.refusal.reason) == ("suspended", "not_suspended")
+    assert is_stopped(redis.pids()[0]) is True
+    await redis.resume()
+    assert redis_server.raw_reply("PING") == "+PONG\r\n"
+
+
+async def test_suspension_ends_with_a_kill_at_its_limit(redis):
+    await redis.allow(TargetKind.NOTED, limit_s=0.5)
+    await redis.watchdog.suspend("g", 1, WAIT_LIMIT_S)
+    await redis.wait_until_killed()
+
+
+async def test_stray_sigcont_kills_the_server(postgres):
+    await postgres.allow(TargetKind.POSTGRES)
+    await postgres.suspend()
+    os.kill(postgres.pids()[1], signal.SIGCONT)
+    await postgres.wait_until_killed()
+
+
+async def test_new_agent_finds_no_deadline_and_the_server_is_killed(redis):
+    await redis.allow(TargetKind.NOTED)
+    await redis.suspend()
+    assert await redis.watchdog.adopt("g") is None
+    await redis.wait_until_killed()
+
+
+async def test_server_is_killed_if_its_port_was_taken(redis):
+    await redis.allow(TargetKind.NOTED)
+    await redis.suspend()
+    await eventually_async(lambda: asyncio.to_thread(_is_refused, redis), what="the port is closed")
+    with socket.create_server(("127.0.0.1", redis.port)), pytest.raises(Rejected):
+        await redis.resume()
+    await redis.wait_until_killed()
+
+
+def _is_refused(server):
+    with socket.socket() as connection:
+        return connection.connect_ex(("127.0.0.1", server.port)) != 0
+
+
+async def test_server_with_a_socket_that_cannot_be_closed_is_never_suspended(watchdog, postgres_server):
+    postgres_server.psql(f"ALTER SYSTEM SET unix_socket_directories = '@quorate-test-{os.getpid()}'")
+    postgres_server.stop()
+    postgres_server.start(wait=False)
+    server = Guarded(watchdog, postgres_server.data_dir, postgres_server.port, Path(), POSTGRES_SSL_REQUEST)
+    await eventually_async(lambda: asyncio.to_thread(lambda: len(server.pids()) > 1), what="Postgres has started")
+    with pytest.raises(Rejected) as rejection:
+        await server.allow(TargetKind.POSTGRES, lease_s=3.0)
+    assert (rejection.value.refusal.reason, watchdog.suspension) == ("host", rejection.value.refusal.sentence)
+    await server.wait_until_killed()

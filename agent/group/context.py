@@ -137,6 +137,8 @@ class ExecutorContext:
     """Polls the local service again. Set by the control loop."""
     refresh_reading: Callable[[], Awaitable[None]] = _no_refresh
     """Reads the group's keys again. Set by the control loop."""
+    publish: Callable[[], Awaitable[None]] = _no_refresh
+    """Writes this node's heartbeat, or raises `CoordinationError`. Set by the control loop."""
     reconnect: Callable[[], None] = lambda: None
     """Restarts the tasks that use the coordinators, after a move; set by the control loop."""
 

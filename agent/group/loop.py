@@ -122,6 +122,7 @@ class GroupLoop:
         self.view: View | None = None
         context.refresh = self.refresh_service
         context.refresh_reading = self.refresh_reading
+        context.publish = self._publish
         context.reconnect = self._connect
 
     # ------------------------------------------------------------------ lifecycle

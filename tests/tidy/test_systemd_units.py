@@ -31,7 +31,10 @@ def test_a_template_differs_from_its_plain_unit_only_in_the_node_name(daemon: st
             "agent",
             {"KillMode=process", "OOMPolicy=continue", "OOMScoreAdjust=-900", f"LimitNICE={NICENESS}", "Environment=QUORATE_WATCHDOG=unit"},
         ),
-        ("watchdog", {"OOMScoreAdjust=-1000", "LimitMEMLOCK=infinity", "LimitRTPRIO=50", "AmbientCapabilities=CAP_NET_ADMIN"}),
+        (
+            "watchdog",
+            {"OOMScoreAdjust=-1000", "LimitMEMLOCK=infinity", "LimitRTPRIO=50", "AmbientCapabilities=CAP_NET_ADMIN CAP_SYS_PTRACE"},
+        ),
     ],
 )
 def test_each_daemon_is_protected_and_always_restarted(daemon: str, required: set[str]) -> None:

@@ -185,9 +185,17 @@ async def stop_receiving(context: ExecutorContext, command: StopReceiving) -> st
     return f"stopped replication{_position_suffix(context, position)} for the election in epoch {command.epoch}"
 
 
+async def _retract_final_position(context: ExecutorContext) -> None:
+    """Publish that this replica's position is no longer final, before it can confirm writes that an election would then overlook."""
+    if context.runtime_state.group.keeps_confirmed_writes:
+        context.runtime_state.service = replace(context.runtime_state.service, stopped_for_epoch=None)
+        await context.publish()
+
+
 async def follow(context: ExecutorContext, command: FollowLeader) -> str:
     async with _journaled(context, command) as entry_id:
         context.runtime_state.stopped_for_epoch = None
+        await _retract_final_position(context)
         await _note_joined(context, command.epoch)
         guard = replace(context.unrestricted_guard(command, entry_id), wait=context.leader_wait)
         try:

@@ -199,7 +199,7 @@ def _member(adoption: Adoption, original: Service, compose_file: str, layout: La
 
 def _member_sidecar(adoption: Adoption, layout: Layout, member: str) -> Definition:
     service = agent_service(layout, member, f"{member}-state")
-    service["cap_add"].append("NET_ADMIN")
+    service["cap_add"].extend(("NET_ADMIN", "SYS_PTRACE"))
     return service | {
         "command": ["sidecar", adoption.group],
         "pid": f"service:{member}",

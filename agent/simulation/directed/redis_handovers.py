@@ -165,6 +165,28 @@ def replica_follows_the_replaced_primary_again(scenario: Scenario) -> Script:
     yield from scenario.expect_primary("no member was promoted")
 
 
+@directed("redis-final-position-is-outdated", plan=_sync_plan)
+def final_position_is_outdated(scenario: Scenario) -> Script:
+    """In `sync`, a suspended primary continues after the replicas have reported their final positions, and then crashes.
+
+    One replica has confirmed writes meanwhile, and its heartbeats are lost.
+    """
+    yield from scenario.wait_until_stable()
+    holder, candidate, third = scenario.hosts_by_role()
+    replicas = (candidate, third)
+    is_cut_off = [True]
+    scenario.intercept(lambda r: is_cut_off[0] and any(writes_lease(r, host) for host in replicas), Interception(is_dropped=True), times=99)
+    scenario.isolate(holder)
+    yield from scenario.wait_until(lambda: all(host.database.upstream is None for host in replicas))
+    yield 0.5
+    scenario.at_step("FollowLeader", "follow", lambda host: scenario.partition_from_consul(host) if host is third else None)
+    scenario.reconnect(holder.name, [third.name, *scenario.world.consul.servers])
+    yield from scenario.wait_until(lambda: holder.serves_clients and third.database.lsn > candidate.database.lsn)
+    is_cut_off[0] = False
+    holder.kill_service("it crashed")
+    yield 5.0
+
+
 @directed("redis-restarts-without-its-confirmer", plan=_sync_plan)
 def primary_restarts_from_its_dump(scenario: Scenario) -> Script:
     """In `sync`, the primary restarts from a dump that is newer than its confirmer's last heartbeat, but lacks the last writes."""

@@ -5,6 +5,8 @@ from __future__ import annotations
 from agent.decision import safeguards, suspension
 from agent.decision.context import Context
 from agent.decision.election import votes
+from agent.group.commands import service as service_commands
+from agent.group.context import ExecutorContext
 from agent.simulation.mutants.mutant import mutant
 from agent.simulation.mutants.patching import Patch, patch_everywhere
 from agent.watchdog import deadline
@@ -109,6 +111,16 @@ def suspension_waits_for_a_stop() -> Patch:
     """A primary that is being stopped is not killed at its deadline."""
     reason_to_kill = suspension.reason_to_kill
     return patch_everywhere(reason_to_kill, lambda ctx: "" if suspension.is_being_changed(ctx) else reason_to_kill(ctx))
+
+
+@mutant("final-position-is-not-retracted", violates="no-acknowledged-loss", schedule="redis-final-position-is-outdated")
+def final_position_is_not_retracted() -> Patch:
+    """A replica follows a primary that has continued while its heartbeat still shows a final position."""
+
+    async def do_nothing(_: ExecutorContext) -> None:
+        pass
+
+    return patch_everywhere(service_commands._retract_final_position, do_nothing)
 
 
 @mutant("voters-do-not-wait-after-a-stall", violates=PROGRESS, schedule="leader-returns-a-moment-later")

@@ -54,6 +54,11 @@ notified() { grep -o "\"$1 [a-z]*\"" "$LAB/notifications.log" | tr -d '"' | cut 
 # no_precondition_has_failed: whether no agent has logged a failure since the lab began. If one has, print it.
 no_precondition_has_failed() { ! grep -h '"event": "precondition.changed"' "$LAB"/*/agent.log; }
 
+# Succeeds if this host's primary has continued after a suspension, and was never killed.
+was_only_suspended() {
+    grep -q '"event": "service.continued"' "$LAB/$QUORATE_NODE/agent.log" && ! grep '"event": "service.fenced"' "$LAB/$QUORATE_NODE/agent.log"
+}
+
 # was_not_rewound NODE...: whether none of these members has been rewound or copied since the lab began.
 was_not_rewound() {
     local node

@@ -1,4 +1,4 @@
-"""Real client libraries, with the manual's snippets and at their defaults, in a switchover, a crash and the death of a host.
+"""Real client libraries, with the manual's snippets and at their defaults, in a switchover, a crash, a suspension and the death of a host.
 
 `pytest -s` prints what each one saw. With QUORATE_TIMED=1, every client of the VIP must react within 2 s of the promotion.
 """
@@ -13,6 +13,7 @@ from datetime import datetime
 
 import pytest
 
+from agent.watchdog.process import is_stopped
 from tests.lab.installation.debian.manual import manual_script
 from tests.lab.lab import Lab
 from tests.lab.libraries.applications import PAGE, SENTINEL_CLIENTS, Applications
@@ -50,7 +51,12 @@ def inject(lab: Lab, fault: str, applications: Applications, clients: int) -> di
     leader = lab.hosts[lab.leader()]
     lab.make_coordinator_leader(next(name for name in lab.hosts if name != leader.name))
     fault_s = time.time()
-    {"switchover": lambda: shell(lab, "quorate switchover main --yes"), "crash": leader.kill_service, "dead host": leader.crash}[fault]()
+    {
+        "switchover": lambda: shell(lab, "quorate switchover main --yes"),
+        "crash": leader.kill_service,
+        "dead host": leader.crash,
+        "frozen agent": lambda: leader.freeze("agent"),
+    }[fault]()
     eventually(lambda: lab.is_taken_over(leader.name))
     applications.wait_until_working(clients)
     lines = (lab.hosts[lab.leader()].directory / "agent.log").read_text().splitlines()
@@ -63,12 +69,30 @@ def redis_numbers(lab: Lab, *command: str) -> set[int]:
     return {int(number) for number in leader.host.run(["redis-cli", "-h", leader.address, *command]).stdout.split()}
 
 
+def postgres_applications(lab):
+    shell(lab, "sql 'CREATE TABLE app (name text, number int); GRANT ALL ON app TO plain'")
+    host_list = manual_script("Without a VIP or proxy", PAGE, "text").strip()
+    login = {"PGUSER": "plain", "PGPASSWORD": "unused", "PGDATABASE": "postgres"}
+    return Applications(lab.client.host, lab.directory / "apps", ["postgres", host_list], login)
+
+
+@pytest.mark.parametrize("fence", ["auto", ["seal", "watchdog"]], ids=["with the kernel fence", "without it"])
+@pytest.mark.parametrize(("kind", "clients"), [("postgres", 18), ("redis", 6), ("sentinel", SENTINEL_CLIENTS)])
+def test_no_library_waits_for_a_suspended_primary_that_was_replaced(kind, clients, fence):
+    """Its agent is frozen, so nothing tells it of the new leader, and it stays suspended for as long as it may."""
+    route = {"redis": {"discovery": {"master": "mymaster"}}} if kind == "sentinel" else {"vip": f"{VIP}/24"}
+    with running_lab("postgres" if kind == "postgres" else "redis", {"fence": fence, **route}) as lab:
+        arguments = ["sentinel", "192.0.2.12,192.0.2.13,192.0.2.11", "mymaster"] if kind == "sentinel" else [kind]
+        directory = lab.directory / "apps"
+        applications = postgres_applications(lab) if kind == "postgres" else Applications(lab.client.host, directory, arguments, {})
+        reactions_s = inject(lab, "frozen agent", applications, clients)
+        assert {is_stopped(pid) for pid in lab.engine.processes(lab.hosts["h1"])} == {True}
+        assert {name: at_s for name, at_s in reactions_s.items() if at_s > limit_s(REACTION_S)} == {}
+
+
 def test_postgres_libraries_recover_and_lose_no_row() -> None:
     with running_lab("postgres", {"durability": "sync", "vip": f"{VIP}/24"}) as lab:
-        shell(lab, "sql 'CREATE TABLE app (name text, number int); GRANT ALL ON app TO plain'")
-        host_list = manual_script("Without a VIP or proxy", PAGE, "text").strip()
-        login = {"PGUSER": "plain", "PGPASSWORD": "unused", "PGDATABASE": "postgres"}
-        applications = Applications(lab.client.host, lab.directory / "apps", ["postgres", host_list], login)
+        applications = postgres_applications(lab)
         for fault in ("switchover", "crash", "dead host"):
             reactions_s = inject(lab, fault, applications, 18)
         acknowledged = {name: applications.acknowledged(name) for name in reactions_s if ":" not in name}

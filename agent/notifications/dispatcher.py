@@ -85,7 +85,7 @@ class ChannelDispatcher:
         is_old = self._clock.wall_s() - event.wall_s > MAX_EVENT_AGE_S  # it predates this channel
         notice = event_notice(event, self._node) if is_wanted(event.kind.value, self._channel.events) and not is_old else None
         is_covered = event.kind is EventKind.LEADER_CHANGED and f"{ConditionKind.NO_WRITES.value}/{event.group}" in self._notified()
-        if notice is None or is_covered:  # the notice that the outage is over names the new leader
+        if notice is None or (is_covered and not event.fields.get("lost_bytes")):  # the outage's last notice names the leader, but no loss
             return
         if not reaches(notice.level, self._channel.severity) or not self._channel.selects(notice.labels):
             return

@@ -62,6 +62,7 @@ from agent.toolkit.clock import Clock
 from agent.toolkit.errors import QuorateError
 from agent.toolkit.instant import NANOSECONDS, Instant, observer_elapsed_s
 from agent.toolkit.polling import Polling
+from agent.toolkit.text import size_text
 
 COMMAND_EVENT_KINDS: Mapping[type[Command], EventKind] = {
     BootstrapGroup: EventKind.LEASE_TAKEN,
@@ -426,7 +427,9 @@ class GroupReporter:
             message = f"{entry.leader} is the leader after {entry.duration_s:.1f} s of downtime"
         else:
             return
-        self._note(EventKind.LEADER_CHANGED, f"{message} ({entry.sentence})", promoted.ended, entry.epoch)
+        loss = f", with a loss of at least {size_text(entry.lost_bytes)}" if entry.lost_bytes else ""
+        fields = {"lost_bytes": entry.lost_bytes} if entry.lost_bytes else {}
+        self._note(EventKind.LEADER_CHANGED, f"{message}{loss} ({entry.sentence})", promoted.ended, entry.epoch, fields=fields)
 
     def _lost_bytes(self, view: View) -> int | None:
         """Return how many acknowledged bytes were lost, or None if unknown.
@@ -456,13 +459,22 @@ class GroupReporter:
         except QuorateError as error:
             self._note(EventKind.COMMAND_FAILED, f"could not write the history of epoch {epoch}: {error}", self._clock.now())
 
-    def _note(self, kind: EventKind, sentence: str, now: Instant, epoch: int | None = None, *, is_warning: bool = False) -> None:
+    def _note(
+        self,
+        kind: EventKind,
+        sentence: str,
+        now: Instant,
+        epoch: int | None = None,
+        *,
+        is_warning: bool = False,
+        fields: Mapping[str, int] | None = None,
+    ) -> None:
         view = self._view
         record = None if view is None else view.lease.record
         if epoch is None and record is not None:
             epoch = record.epoch
         note = self._audit.warn if is_warning else self._audit.note
-        note(kind, None if view is None else view.group.name, epoch, sentence, boot_s=now.boot_ns / NANOSECONDS)
+        note(kind, None if view is None else view.group.name, epoch, sentence, boot_s=now.boot_ns / NANOSECONDS, **fields or {})
 
 
 def report_endpoint_event(audit: EventLog, group: str, event: EndpointEvent) -> None:

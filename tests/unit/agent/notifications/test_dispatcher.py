@@ -174,6 +174,16 @@ async def test_leader_change_is_notified_once_unless_its_outage_was_already_noti
     assert sorted(pair.sent_stages) == ["began", "happened", "over"]
 
 
+async def test_leader_change_with_a_loss_is_notified_although_its_outage_was(pair: NodePair) -> None:
+    audit = EventLog(pair.clock, structlog.get_logger())
+    await pair.poll(DOWN, 0)
+    await pair.poll(DOWN, 11)
+    pair.nodes[0].dispatcher.on_event(audit.note(EventKind.LEADER_CHANGED, "main", 3, "pg2 leads", lost_bytes=677))
+    await pair.poll(UP, 0)
+    await pair.poll(UP, 11)
+    assert sorted(pair.sent_stages) == ["began", "happened", "over"]
+
+
 async def test_event_from_before_the_channel_existed_is_not_notified(pair: NodePair) -> None:
     old = event(EventLog(pair.clock, structlog.get_logger()), EventKind.LEADER_CHANGED)
     pair.clock.shift_s += 61

@@ -402,6 +402,8 @@ async def test_data_loss_is_measured_against_the_acknowledged_position(
     harness.iterate(takeover.record, situation=Situation.LEADING)
     (entry,) = await harness.history()
     assert entry.lost_bytes == lost
+    (changed,) = (event for event in harness.audit.recent() if event.kind is EventKind.LEADER_CHANGED)
+    assert (changed.fields.get("lost_bytes"), "677 B" in changed.sentence) == (lost or None, bool(lost))
 
 
 @pytest.mark.parametrize(("cause", "reason"), [("its service crashed", "crashed"), (f"{CAUSE_KILLED} because it was busy", "fenced")])

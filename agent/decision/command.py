@@ -104,11 +104,12 @@ class RecoverGroup(Command, resource=Resource.LEASE):
 class RequestPromises(Command, resource=Resource.FAILSAFE, stored_as="AskPromises"):
     """Request a failsafe acknowledgement from every voter, to extend this node's lease while no renewal commits.
 
-    `wrote_to` and `awaited_standbys` report the state of the primary to the voters; see `promise.PromiseRequest`.
+    `wrote_to`, `awaited_standbys` and `required` report the state of the primary to the voters; see `promise.PromiseRequest`.
     """
 
     wrote_to: Position | None = None
     awaited_standbys: tuple[str, ...] = ()
+    required: Position | None = None
 
 
 # ------------------------------------------------------------------ votes and confirmations

@@ -72,13 +72,13 @@ def renew_lease(ctx: Context) -> tuple[Command, ...]:
 def request_promises(ctx: Context) -> tuple[Command, ...]:
     """Build the command that requests failsafe acknowledgements from the voters.
 
-    The request also carries two facts that cannot be written to the lease while renewals fail: the primary's WAL position, and the standbys
-    for which commits have waited longer than sync_timeout.
+    The request also carries what cannot be written to the lease while renewals fail: the primary's WAL position, the required position,
+    and the standbys for which commits have waited longer than sync_timeout.
     """
     sync_wait = ctx.sync_wait
     overdue_standbys = sync_wait.standbys if sync_wait is not None and holder_elapsed_s(sync_wait.until, ctx.now) >= 0 else ()
     wrote_to = ctx.view.service.position if ctx.state is ServiceState.PRIMARY else None
-    return (RequestPromises(conditions.current_epoch(ctx), wrote_to, overdue_standbys),)
+    return (RequestPromises(conditions.current_epoch(ctx), wrote_to, overdue_standbys, records.required_by_leader(ctx)),)
 
 
 def take_lease(ctx: Context, cause: str, votes: tuple[CountedVote, ...]) -> tuple[Command, ...]:

@@ -19,7 +19,7 @@ from agent.decision.lease import MAX_DEBTS, CountedVote, Debt, HeldLease, LeaseR
 from agent.decision.memory import Memory
 from agent.decision.once import once
 from agent.decision.operator.order import Divergence, OpenOrder
-from agent.decision.replication import acknowledged, divergence, durability
+from agent.decision.replication import acknowledged, divergence, durability, required
 from agent.decision.replication.durability import SyncPlan, SyncWait
 from agent.decision.view import Intent, IntentKind, MemberView, Outcome, Replica, ServiceState, View
 from agent.toolkit.instant import Instant, has_passed, observer_elapsed_s
@@ -661,8 +661,8 @@ class Context:
         return candidate.forecast_ranking(self.group, record, self.members_before_fence, replicas, self.engine, self.now, earlier_lsn)
 
     def record_for_release(self, record: LeaseRecord) -> LeaseRecord:
-        """Return the record with the sync set that applies if this node releases or reacquires its lease."""
-        record = candidate.record_for_release(record, self.view.node, self.view.service)
+        """Return the record with the sync set and the required position that apply if this node releases or reacquires its lease."""
+        record = candidate.record_for_release(required.with_required(record, self.memory.commit_ages), self.view.node, self.view.service)
         return replace(record, sync_set=()) if self.memory.is_sync_set_bypassed and record.sync_set else record
 
     @property

@@ -18,6 +18,7 @@ from agent.decision.engine_contract import Engine
 from agent.decision.forecast import FailoverForecast
 from agent.decision.memory import Memory
 from agent.decision.once import once
+from agent.decision.replication import required
 from agent.decision.replication.durability import UNRESPONSIVE_STATES, SyncWait, unresponsive_since
 from agent.decision.routing import stale_clients
 from agent.decision.rules import Rule
@@ -117,6 +118,7 @@ def _updated_memory(ctx: Context) -> Memory:
         last_expired_at=ctx.now if ctx.is_past_deadline or suspension.is_overdue(ctx) else memory.last_expired_at,
         last_primary_epoch=held_lease.epoch if held_lease is not None and is_writable else memory.last_primary_epoch,
         leader_lsns=recent_positions.with_sample(memory.leader_lsns, _asynchronous_primary_lsn(ctx), ctx.group.renew_s, ctx.now),
+        commit_ages=required.observe(memory.commit_ages, ctx.view, ctx.engine, ctx.now),
     )
     return memory if updated == memory else updated
 

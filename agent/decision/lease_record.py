@@ -202,6 +202,8 @@ class LeaseRecord:
 
     It is 0 only if nothing is lost, and None if a loss cannot be excluded. It is reported, and affects no election.
     """
+    required: Position | None = None
+    """In `async`, the end of the commits that are too old to be lost in a failover. See required.py. Older agents ignore and drop it."""
 
     @property
     def last_timeline(self) -> int:
@@ -265,6 +267,8 @@ def encode_record(record: LeaseRecord) -> bytes:
         del value["has_unprotected_commits"]
     if record.lost_bytes is None:
         del value["lost_bytes"]
+    if record.required is None:
+        del value["required"]
     return json.dumps(value, separators=(",", ":"), default=lambda nested: [*_fields_of(nested).values()]).encode()
 
 
@@ -325,6 +329,7 @@ def _record_of(raw: dict[str, object]) -> LeaseRecord:
         overrides=tuple(_override_of(_list(o)) for o in _list(raw.get("overrides", []))),
         has_unprotected_commits=_boolean(raw.get("has_unprotected_commits", False)),
         lost_bytes=None if raw.get("lost_bytes") is None else _integer(raw["lost_bytes"]),
+        required=_position_of(raw.get("required")),
     )
 
 

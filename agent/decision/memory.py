@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from agent.decision.replication.required import CommitAges
 from agent.decision.situation import Situation
 from agent.toolkit.instant import Instant
 
@@ -44,3 +45,5 @@ class Memory:
     """The latest epoch in which this node held the lease and its service was seen to accept writes."""
     leader_lsns: tuple[tuple[Instant, int], ...] = ()
     """In `async`, the running primary's positions in the last few seconds, oldest first, each with the time at which it was first seen."""
+    commit_ages: CommitAges | None = None
+    """In `async`, the age of the commits of this node's current or last primary."""

@@ -28,6 +28,8 @@ class PromiseRequest:
     """Whether the leader understands conditional acknowledgements."""
     recovered_epoch: int = 0
     """If set, this is not a request but a notice to a node that was assumed down: a recovery has ended all epochs below this one."""
+    required: Position | None = None
+    """The required position (replication/required.py), which no renewal can record now."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,7 +12,7 @@ from agent.decision.engine_contract import has_durable_data
 from agent.decision.group import Durability, FenceLayer
 from agent.decision.lease import MAX_FORCED_EPOCHS, RESERVED_LSN, Acknowledged, Debt, LeaseRecord, LeaseState, Position, Promotion
 from agent.decision.operator import handover_loss
-from agent.decision.replication import acknowledged, durability
+from agent.decision.replication import acknowledged, durability, required
 from agent.decision.safeguards import must_yield_to_votes, release_cause, reserved_timeline, resume_refusal, should_pause, switchover_target
 from agent.decision.view import IntentKind, ServiceState
 
@@ -96,6 +96,7 @@ def takeover_record(ctx: Context, cause: str) -> LeaseRecord:
         overrides=ctx.record.overrides,
         has_unprotected_commits=ctx.record.has_unprotected_commits,
         lost_bytes=handover_loss.at_takeover(ctx),
+        required=candidate.required_position(ctx.group, ctx.record_for_release(ctx.record), ctx.view.members, ctx.engine, ctx.now),
     )
 
 
@@ -150,6 +151,7 @@ def released_record(ctx: Context, cause: str) -> LeaseRecord:
         state=LeaseState.VACATED,
         heir=target,
         lost_bytes=handover_loss.at_release(ctx, target),
+        required=candidate.required_position(ctx.group, record, ctx.members_before_fence, ctx.engine, ctx.now),
         final_position=None if (target is None and not ctx.demoted_for) or is_end_unknown else ctx.view.service.position,
         forced_epochs=(*ctx.held_lease.record.forced_epochs, *((ctx.held_lease.epoch,) if must_yield_to_votes(ctx) else ()))[
             -MAX_FORCED_EPOCHS:
@@ -171,7 +173,15 @@ def renewed_record(ctx: Context) -> LeaseRecord:
         nonce="",
         wrote_to=_wrote_to(ctx),
         acknowledged=acknowledged.next_position(record, ctx.view.service, ctx.engine) if is_primary else wanted.acknowledged,
+        required=required_by_leader(ctx),
     )
+
+
+def required_by_leader(ctx: Context) -> Position | None:
+    """Return the required position for this leader's next renewal or failsafe request."""
+    assert ctx.held_lease is not None
+    record = ctx.held_lease.record
+    return required.with_required(record, ctx.memory.commit_ages).required if record.sync_set is None else None
 
 
 def _wrote_to(ctx: Context) -> Position | None:

@@ -287,6 +287,8 @@ class ServiceView:
     """Whether a service in the state STARTING is in fact shutting down."""
     is_copying: bool = False
     """Whether a Redis replica is waiting for or receiving a full synchronisation. It is not `receiving` until that is loaded."""
+    committed_lsn: int | None = None
+    """On a primary, an LSN that includes every commit. Unlike `position`, it does not advance while the clients write nothing."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -549,6 +551,10 @@ class MemberView:
     """The member for which this leader is stopping its primary (election/handover.py)."""
     downtime_s: float | None = None
     """For how long it has seen that clients are not served: zero if they are, and None if unknown. Reported only; no rule reads it."""
+    leader_required: Position | None = None
+    """The required position that came with `leader_wrote_to`."""
+    reads_required: bool = False
+    """Whether its agent obeys the required position (replication/required.py)."""
 
 
 PUBLISHED_SERVICE_FIELDS = tuple(name for name in ServiceView.__slots__ if name in MemberView.__slots__)

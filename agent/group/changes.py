@@ -19,13 +19,14 @@ VOLATILE_FIELDS = frozenset(
         # These advance during routine work.
         *("polled_at", "heartbeat_at", "position", "leader_wrote_to", "highest_epoch", "highest_sequence", "epoch_state"),
         *("replicas", "sightings", "replay_lag_bytes", "last_write_wall_s", "storage", "rebuild", "downtime_s"),
+        *("committed_lsn", "leader_required"),
         # These are reports, which can differ at every poll.
         *("sentence", "findings", "error", "last_error", "write_refusal", "archive_gap"),
         *("inventory", "endpoints", "unknown_replicas", "addresses"),
     }
 )
 """The fields of `ServiceView` and `MemberView` that can wait for the next decision and heartbeat. A change of any other field cannot."""
-_RENEWED_FIELDS = frozenset({"sequence", "nonce", "wrote_to", "acknowledged"})
+_RENEWED_FIELDS = frozenset({"sequence", "nonce", "wrote_to", "acknowledged", "required"})
 
 _stable_lease_fields = attrgetter(*(name for name in LeaseRecord.__slots__ if name not in _RENEWED_FIELDS))
 _stable_member_fields = attrgetter(*(name for name in MemberView.__slots__ if name not in VOLATILE_FIELDS))

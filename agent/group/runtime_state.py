@@ -62,6 +62,7 @@ class LeaderPositionReport:
     epoch: int
     wrote_to: Position
     received_at: Instant
+    required: Position | None = None
 
 
 MAX_PREVIOUS_SETTINGS = 3
@@ -531,6 +532,7 @@ class GroupRuntimeState:
         others = () if self.reading is None else (member for name, member in self.reading.members.items() if name != self.node)
         shutdown_message = "" if self.shutdown_since is None else "shutting down"
         data_problem = service.pending_restore or self.outdated_data
+        report = self._unrecorded_leader_report()
         copied = {name: getattr(service, name) for name in PUBLISHED_SERVICE_FIELDS}
         return replace(
             MemberView(self.node, now, self.incarnation, **copied),
@@ -542,7 +544,8 @@ class GroupRuntimeState:
             sightings=self._primary_sightings(now),
             shared_settings=(self.group.shared_settings, *self.previous_shared_settings),
             promised_epoch=self._promised_epoch(now),
-            leader_wrote_to=self._leader_wrote_to(),
+            leader_wrote_to=None if report is None else report.wrote_to,
+            leader_required=None if report is None else report.required,
             highest_epoch=0 if self.is_foreign_store else self.highest_seen.epoch,  # marks from another store are meaningless here
             highest_sequence=0 if self.is_foreign_store else self.highest_seen.sequence,
             write_refusal=refusal,
@@ -563,6 +566,7 @@ class GroupRuntimeState:
             last_error=last_error(self.failure, service, next(iter(self.coordinator_errors.values()), "")),
             inventory=for_heartbeat(service.inventory, others),
             reads_recent_history=True,
+            reads_required=True,
             is_position_uncertain=service.is_reloaded and not service.is_position_final,
             findings=(*self.route_faults(), *service.findings, *([STARTING] if self.is_agent_starting else [])),
         )
@@ -645,15 +649,15 @@ class GroupRuntimeState:
         """Record the leader's position from a failsafe request, to pass it on to the nodes that the leader cannot reach."""
         self.note_writing(request.holder, now)
         if request.epoch >= self.highest_seen.epoch and request.wrote_to is not None:
-            self.leader_report = LeaderPositionReport(request.epoch, request.wrote_to, now)
+            self.leader_report = LeaderPositionReport(request.epoch, request.wrote_to, now, request.required)
 
-    def _leader_wrote_to(self) -> Position | None:
-        """Return the position from the leader's last failsafe request, unless a renewal has recorded a newer one since."""
+    def _unrecorded_leader_report(self) -> LeaderPositionReport | None:
+        """Return the positions from the leader's last failsafe request, unless a renewal has recorded newer ones since."""
         lease = None if self.reading is None else self.reading.lease
         report = self.leader_report
         if report is None or lease is None or lease.record is None or lease.observed_lease is None or lease.record.epoch != report.epoch:
             return None
-        return report.wrote_to if observer_elapsed_s(lease.observed_lease.since, report.received_at) > 0 else None
+        return report if observer_elapsed_s(lease.observed_lease.since, report.received_at) > 0 else None
 
     @property
     def trusted_record(self) -> LeaseRecord | None:

@@ -37,6 +37,8 @@ class Cluster(Scheduler):
         """Whether the rules cannot continue by themselves, so that the operator may use `failover` and `recover`."""
         self.written_wall_s: dict[int, float] = {}
         """The wall time of each write, without any clock error."""
+        self.is_idle = False
+        """Whether the clients write nothing, whatever the plan says."""
         self._situations: dict[str, str] = {}
         self.network = Network(self, conditions=plan.weather)
         self.hosts = {

@@ -35,12 +35,12 @@ def _may_lack_confirmed_writes(world: World) -> bool:
 
 
 def _is_only_in_an_unusable_file(world: World) -> bool:
-    """Return whether the last leader's append-only file is unusable, and every other Redis has diverged or is more than max_lag behind."""
+    """Return whether the last leader's append-only file is unusable, and every other Redis has diverged or is too far behind."""
     record = world.lease()
     servers = {host.name: host.database for host in world.members if isinstance(host.database, RedisServer)}
     if record is None or record.wrote_to is None or record.holder not in servers or not _has_unusable_file(servers[record.holder]):
         return False
-    required_lsn = record.wrote_to.lsn - world.plan.spec.max_lag_bytes
+    required_lsn = max(record.wrote_to.lsn - world.plan.spec.max_lag_bytes, record.required.lsn if record.required else 0)
     usable = (server for server in servers.values() if not _has_unusable_file(server))
     return all(server.known_position.lsn < required_lsn or server.has_diverged_from(record.promotions) for server in usable)
 

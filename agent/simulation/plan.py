@@ -100,6 +100,8 @@ class Plan:
     """Whether the coordinator's index continues above all earlier ones after a restore, instead of going back."""
     published_branches: int = MAX_BRANCHES
     """How many timelines of a member's history its heartbeat carries."""
+    idle_periods: tuple[tuple[float, float], ...] = ()
+    """The start and end of each period in which the clients write nothing."""
 
     @property
     def has_slow_shutdowns(self) -> bool:
@@ -120,6 +122,7 @@ RARE_SHARE = 0.15
 """Faults that often need an operator are drawn in few runs, so that most runs have to heal by themselves."""
 STRICT_SHARE = 0.3
 ETCD_SHARE = 0.3
+IDLE_SHARE = 0.3
 PUBLISHED_BRANCHES_CHOICES = (1, 2, MAX_BRANCHES, MAX_BRANCHES)
 MAX_LAG_CHOICES = (10, 10, 40, 10**9)
 """In writes. Ten are written each second."""
@@ -183,6 +186,15 @@ def with_short_histories(plan: Plan) -> Plan:
     """Return a plan whose heartbeats may omit all but the last timelines of Postgres, as they do after many promotions."""
     rng = Random(f"histories {plan.seed}")  # noqa: S311 - a simulation is seeded, not secret
     return replace(plan, published_branches=rng.choice(PUBLISHED_BRANCHES_CHOICES)) if plan.spec.engine == "postgres" else plan
+
+
+def with_idle_periods(plan: Plan) -> Plan:
+    """Return a plan whose clients may stop writing for a while. That matters only in `async`, where a loss is limited in time."""
+    rng = Random(f"idle {plan.seed}")  # noqa: S311 - a simulation is seeded, not secret
+    if plan.spec.durability is Durability.SYNC or rng.random() >= IDLE_SHARE:
+        return plan
+    starts_s = sorted(rng.uniform(WARM_UP_S, plan.faults_s) for _ in range(2))
+    return replace(plan, idle_periods=tuple((start_s, start_s + rng.uniform(5.0, 30.0)) for start_s in starts_s))
 
 
 def with_coordinator(plan: Plan, coordinator: CoordinatorName | None) -> Plan:

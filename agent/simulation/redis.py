@@ -23,7 +23,7 @@ from agent.decision.view import Branch, ServiceState, ServiceView
 from agent.simulation.clocks import UNIX_TIME_S
 from agent.simulation.postgres import Database
 from agent.simulation.replication import Replication
-from agent.simulation.service import POLL_S, SimulatedService
+from agent.simulation.service import POLL_S, SimulatedService, committed_lsn
 from agent.toolkit.polling import Polling
 from agent.watchdog.deadline import TargetKind
 
@@ -325,6 +325,7 @@ class SimulatedRedisAdapter(SimulatedService):
             sealed=True,
             replicas=tuple(database.replicas()) if state is ServiceState.PRIMARY else (),
             last_write_wall_s=self._received_wall_s(database) if state is ServiceState.STANDBY else None,
+            committed_lsn=committed_lsn(database) if state is ServiceState.PRIMARY else None,
         )
 
     def _received_wall_s(self, server: RedisServer) -> float | None:

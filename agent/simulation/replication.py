@@ -10,6 +10,8 @@ from agent.simulation.postgres import Database, WalSender
 
 SENDER_TIMEOUT_S = 6.0
 """A walsender is dropped after its standby has not replied for this long."""
+IDLE_RECORD_STEPS = 20
+"""An idle primary writes a record in one of this many steps, as for a checkpoint or a replication PING."""
 
 
 class Replication:
@@ -24,17 +26,26 @@ class Replication:
     def step(self) -> None:
         """Advance one step: clients write, standbys receive and reply, and commits are acknowledged."""
         databases = [host.database for host in self.cluster.members]
+        self.invariants.writes.on_step()
         for database in databases:
             if database.is_writable and not database.is_stopped and database.can_write_wal:
-                self._write_count += 1
-                database.log.append(self._write_count)
-                self.cluster.written_wall_s[self._write_count] = UNIX_TIME_S + self.cluster.now_s
+                self._write(database)
         for database in databases:
             self._receive(database)
         for database in databases:
             if database.is_running and not database.is_stopped:
                 self._drop_senders(database)
             self.acknowledge(database)
+
+    def _write(self, database: Database) -> None:
+        """Append a client's write or, now and then while the clients are idle, a record without data, which has a negative number."""
+        cluster = self.cluster
+        self._write_count += 1
+        if not cluster.is_idle and not any(start_s <= cluster.now_s < end_s for start_s, end_s in cluster.plan.idle_periods):
+            database.log.append(self._write_count)
+            cluster.written_wall_s[self._write_count] = UNIX_TIME_S + cluster.now_s
+        elif self._write_count % IDLE_RECORD_STEPS == 0:
+            database.log.append(-self._write_count)
 
     def _source(self, database: Database) -> Database | None:
         if database.state is not ServiceState.STANDBY or database.upstream is None or database.is_stopped or database.promoting is not None:

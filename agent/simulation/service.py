@@ -33,6 +33,11 @@ WAL_STALL_S = 10.0
 OUTDATED_MESSAGE = "its settings are too low"
 
 
+def committed_lsn(database: Database) -> int:
+    """Return the position after the last write of a client."""
+    return next((lsn for lsn in range(database.lsn, 0, -1) if database.log[lsn - 1] >= 0), 0)
+
+
 class SimulatedService:
     """The Postgres adapter of one agent process."""
 
@@ -105,6 +110,7 @@ class SimulatedService:
             restart_reason=outdated_reason,
             pending_restore="a point-in-time restore is not finished" if database.has_pending_restore else "",
             last_write_wall_s=self._cluster.written_wall_s.get(database.log[-1]) if state is ServiceState.STANDBY else None,
+            committed_lsn=committed_lsn(database) if state is ServiceState.PRIMARY else None,
         )
 
     def _position_offline(self, database: Database) -> Position:

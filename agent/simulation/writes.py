@@ -1,4 +1,4 @@
-"""The invariant `no-acknowledged-loss`: which writes clients rely on, and how many of them a promoted member may lack."""
+"""The invariant `no-acknowledged-loss`: which writes clients rely on, and which of them a promoted member may lack."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from agent.coordination.heartbeat import decode_heartbeat
 from agent.decision.election.quorum import FRESH_PERIODS
 from agent.decision.group import Durability
 from agent.decision.lease import LeaseRecord
+from agent.decision.lease_record import MIN_CLOCK_RATE
 from agent.decision.view import ServiceState
 from agent.simulation.cluster import Cluster
 from agent.simulation.consul import Commit
@@ -14,6 +15,8 @@ from agent.simulation.plan import STEP_S
 from agent.simulation.postgres import Database
 
 NO_ACKNOWLEDGED_LOSS = "no-acknowledged-loss"
+MAX_LOSS_TTLS = 3
+"""In `async`, a lost write is at most this many times the ttl older than the last report of a primary (docs/safety.md)."""
 
 
 class Writes:
@@ -30,6 +33,11 @@ class Writes:
         self.wrongly_assumed_down: Host | None = None
         """A primary that an operator wrongly assumed down. The writes that it acknowledges may be lost."""
         self._longest_lease_s = 0.0
+        self._longest_ttl_s = 0.0
+        self._served_s = 0.0
+        """For how long clients have been served. An outage makes no write older."""
+        self._acknowledged_at_s: dict[int, float] = {}
+        """The value of `_served_s` when each write was acknowledged."""
         self._last_primary: Host | None = None
         self._reporting_s: dict[str, tuple[float, float]] = {}
         """For each member whose heartbeats show a healthy standby without a gap, the times of the first and the last of them."""
@@ -40,6 +48,15 @@ class Writes:
     def max_unreported(self) -> int:
         """The most writes that a leader can accept after the poll whose position it last reported."""
         return round((self._longest_lease_s + self._cluster.plan.spec.renew_s) / STEP_S)
+
+    @property
+    def max_loss_s(self) -> float:
+        """The greatest age of a write that an automatic promotion may lose in `async`."""
+        return (MAX_LOSS_TTLS * self._longest_ttl_s + self._longest_lease_s + self._cluster.plan.spec.renew_s) / MIN_CLOCK_RATE
+
+    def on_step(self) -> None:
+        if any(host.serves_clients for host in self._cluster.members):
+            self._served_s += STEP_S
 
     def on_read(self, database: Database, writes: list[int]) -> None:
         """Record that clients have read these writes on a primary."""
@@ -57,7 +74,9 @@ class Writes:
 
     def _rely_on(self, database: Database, writes: list[int]) -> None:
         if database.state is ServiceState.PRIMARY and not self.tolerates_any_loss:
-            (self.given_up if database.host is self.wrongly_assumed_down else self.acknowledged).update(writes)
+            (self.given_up if database.host is self.wrongly_assumed_down else self.acknowledged).update(w for w in writes if w >= 0)
+            for write in writes:
+                self._acknowledged_at_s.setdefault(write, self._served_s)
 
     def on_restore(self, host: Host) -> None:
         """Give up the writes that only a paused leader had, in `async`, and that no renewal had recorded (see docs/safety.md).
@@ -84,6 +103,7 @@ class Writes:
 
     def on_lease_written(self, commit: Commit, record: LeaseRecord, *, begins_epoch: bool) -> None:
         self._longest_lease_s = max(self._longest_lease_s, record.terms.ttl_s + record.terms.fence_budget_s)
+        self._longest_ttl_s = max(self._longest_ttl_s, record.terms.ttl_s)
         if begins_epoch:
             hosts = self._cluster.hosts
             self._known_standbys = {
@@ -93,19 +113,29 @@ class Writes:
             }
 
     def check_new_primary(self, host: Host) -> None:
-        """Check that the primary has every write in `sync`, and all but max_lag and the unreported ones in `async`."""
+        """Check that the primary has every write in `sync`, and that its loss in `async` is limited in size and in time."""
         spec = self._cluster.plan.spec
         missing = self.acknowledged.difference(host.database.log)
         allowed_count = 0
         if spec.durability is not Durability.SYNC:
             self.acknowledged -= missing
             allowed_count = spec.max_lag_bytes + self.max_unreported
+        recoverable = missing
         if host.database.may_lose_data_on_restart:
             self._check_confirmed_writes(host, missing)
-            missing &= self._surviving_writes()
+            surviving = self._surviving_writes()
+            recoverable = missing & (surviving | self._writes_of_last_primary())
+            missing = missing & surviving
         self._last_primary = host
         if len(missing) > allowed_count:
             self._cluster.fail(NO_ACKNOWLEDGED_LOSS, f"{host.name} was promoted without {len(missing)} acknowledged writes")
+        age_s = self._served_s - min((self._acknowledged_at_s[write] for write in recoverable), default=self._served_s)
+        if age_s > self.max_loss_s:
+            self._cluster.fail(NO_ACKNOWLEDGED_LOSS, f"{host.name} was promoted without a write that was {age_s:.1f} s old")
+
+    def _writes_of_last_primary(self) -> set[int]:
+        """Return what the last Redis primary still has, in its files or in the memory of a stalled host."""
+        return set() if self._last_primary is None or self._last_primary.database.is_blank else set(self._last_primary.database.log)
 
     def _check_confirmed_writes(self, host: Host, missing: set[int]) -> None:
         """Check that, with `sync` for Redis, no replica has a write in memory that the new primary lacks. It may have confirmed that."""
@@ -130,6 +160,6 @@ class Writes:
             return False
         required_lsn = 0 if record.acknowledged is None else record.acknowledged.lsn
         if record.sync_set is None:
-            return database.lsn >= required_lsn - self._cluster.plan.spec.max_lag_bytes
+            return database.lsn >= max(required_lsn - self._cluster.plan.spec.max_lag_bytes, record.required.lsn if record.required else 0)
         is_listed = database.host.name in (record.holder, *record.sync_set, *record.had_all)
         return is_listed and database.lsn >= required_lsn and self.acknowledged <= set(database.log)

@@ -122,6 +122,8 @@ class PostgresFacts(Facts):
     """When the server last read its configuration files."""
     ended_below_xid: int = 0
     """On a primary, one more than the highest ID of a transaction that has ended. A commit that still waits has not ended."""
+    ended_transactions: int = 0
+    """On a primary, a number that changes whenever a transaction that has written ends or is prepared, in whatever order."""
 
     @property
     def upstream(self) -> tuple[str, int] | None:
@@ -160,6 +162,8 @@ SELECT json_build_object(
   'replayed_commit_wall_s', CASE WHEN server.in_recovery THEN extract(epoch FROM pg_last_xact_replay_timestamp())::float8 END,
   'configuration_loaded', pg_conf_load_time(),
   'ended_below_xid', CASE WHEN server.in_recovery THEN 0 ELSE pg_snapshot_xmax(pg_current_snapshot())::text::bigint END,
+  'ended_transactions', CASE WHEN server.in_recovery THEN 0 ELSE (SELECT count(*) FROM pg_prepared_xact())
+    + 2 * (pg_snapshot_xmax(pg_current_snapshot())::text::bigint - (SELECT count(*) FROM pg_snapshot_xip(pg_current_snapshot()))) END,
   'min_recovery_lsn', {_BYTES.format("recovery.min_recovery_end_lsn")},
   'receiver', CASE WHEN server.in_recovery AND receiver.pid IS NOT NULL THEN json_build_object(
     'status', receiver.status,

@@ -160,6 +160,7 @@ class SceneBuilder:
         sync_set = section.pop("sync_set", ["pg2"] if is_sync else None)
         final_position = section.pop("final_position")
         wrote_to = section.pop("wrote_to")
+        required = section.pop("required")
         voters = tuple(section.pop("voters", self.group.voters))
         holder = section.pop("holder", "pg1")
         return LeaseRecord(
@@ -183,6 +184,7 @@ class SceneBuilder:
             lost_bytes=section.pop("lost_bytes"),
             final_position=None if final_position is None else Position(*final_position),
             wrote_to=None if wrote_to is None else Position(*wrote_to),
+            required=None if required is None else Position(*required),
             debts=tuple(Debt(*debt) for debt in section.pop("debts", [])),
             forced_epochs=tuple(section.pop("forced_epochs", [])),
             shared=section.pop("shared", self.group.shared_settings),
@@ -389,6 +391,7 @@ class SceneBuilder:
             shared_settings=tuple(section.pop("shared", [self.group.shared_settings])),
             promised_epoch=section.pop("promised_epoch"),
             leader_wrote_to=None if leader_position is None else Position(*leader_position),
+            reads_required=section.pop("reads_required", default=True),
             highest_epoch=section.pop("highest_epoch", 0),
             is_reloaded=section.pop("is_reloaded", default=False),
             is_append_only=section.pop("is_append_only", default=False),
@@ -499,6 +502,7 @@ class SceneBuilder:
             "node": self.record.holder,
             "led_epoch": self.record.epoch,
             "wrote_to": Position(*DEFAULT_POSITION),
+            "required": None,
             "awaited_standbys": (),
             "immediate": False,
             "older_than_s": 0.0,

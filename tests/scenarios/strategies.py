@@ -79,6 +79,7 @@ LEASE = st.one_of(
         heir=st.sampled_from([None, "pg2", "pg3"]),
         final_position=st.sampled_from([None, [3, 5000], [3, 7000]]),
         wrote_to=st.sampled_from([None, [3, 5000], [3, 7000]]),
+        required=st.sampled_from([None, [3, 5000], [3, 5001]]),
         debts=st.sampled_from(DEBTS),
         overrides=st.sampled_from([[{}], [{"node": "pg2", "copy_all": True}]]),
         forced_epochs=st.sampled_from([[], [6], [4, 5, 6]]),

@@ -16,7 +16,7 @@ from agent.decision.election.quorum import is_fresh
 from agent.decision.engine_contract import Engine
 from agent.decision.group import Candidacy, GroupSpec
 from agent.decision.lease import LeaseRecord, LeaseState, Position
-from agent.decision.replication import acknowledged
+from agent.decision.replication import acknowledged, required
 from agent.decision.replication.divergence import EMPTY_POSITION
 from agent.decision.view import LogicalSlots, MemberView, Replica, ServiceState, ServiceView, View
 from agent.decision.wording import state_text
@@ -95,10 +95,14 @@ def _rank_members(group: GroupSpec, record: LeaseRecord, members: Mapping[str, M
     }
     best_position = max([last_leader_position(group, record, members, engine, now), *_positions_to_respect(basic_objections, members)])
     best_position = max([best_position, *_positions_of_other_replicas(group, record, members, engine)])
+    required_lsn = (required_position(group, record, members, engine, now) or EMPTY_POSITION).lsn
     for name in group.members:
         if not objections[name]:
-            objections[name] = _data_loss_objection(members[name], record) or _lag_objection(
-                _position(members[name]).lsn, best_position.lsn, group, record
+            lsn = _position(members[name]).lsn
+            objections[name] = (
+                _data_loss_objection(members[name], record)
+                or _lag_objection(lsn, best_position.lsn, group, record)
+                or age_objection(members[name], lsn, required_lsn, record)
             )
         if not objections[name] and (doubt := doubt_about(members[name], group, record, members, engine, now)):
             objections[name] = Objection(ObjectionKind.NOT_FINAL if doubt.is_brief else ObjectionKind.LAG, doubt.sentence)
@@ -179,6 +183,7 @@ def forecast_ranking(
     """
     flushed_lsns = {replica.name: replica.flushed_lsn for replica in replicas}
     leader_lsn = last_leader_position(group, record, members, engine, now).lsn
+    required_lsn = (required_position(group, record, members, engine, now) or EMPTY_POSITION).lsn
     leader_objection = Objection(ObjectionKind.LEADS, _holder_state_text(members.get(record.holder), group.engine))
     objections = {
         name: leader_objection if name == record.holder else _objection(name, group, record, members, engine, now) for name in group.members
@@ -187,8 +192,10 @@ def forecast_ranking(
         if not objections[name] and not members[name].receiving:  # the heartbeat of a streaming standby may be older than the record
             objections[name] = _data_loss_objection(members[name], record)
         if not objections[name]:
-            expected_lsn = min(leader_lsn, earlier_lsn) if members[name].receiving and earlier_lsn is not None else leader_lsn
-            objections[name] = _lag_objection(max(_position(members[name]).lsn, flushed_lsns.get(name, 0)), expected_lsn, group, record)
+            lsn = max(_position(members[name]).lsn, flushed_lsns.get(name, 0))
+            reportable_lsn = earlier_lsn if members[name].receiving and earlier_lsn is not None else max(leader_lsn, required_lsn)
+            too_far_behind = _lag_objection(lsn, min(leader_lsn, reportable_lsn), group, record)
+            objections[name] = too_far_behind or age_objection(members[name], lsn, min(required_lsn, reportable_lsn), record)
     unfit = unfit_members(members, group.renew_s, now)
     eligible = {name: members[name] for name in group.members if not objections[name]}
     preferred = _preferred_while_streaming(eligible)
@@ -401,6 +408,47 @@ def _lag_objection(lsn: int, best_lsn: int, group: GroupSpec, record: LeaseRecor
     return Objection(ObjectionKind.LAG, f"replication lag of {size_text(lag_bytes)} exceeds max_lag of {size_text(group.max_lag_bytes)}")
 
 
+def age_objection(member: MemberView, lsn: int, required_lsn: int, record: LeaseRecord) -> Objection | None:
+    """Return an objection if a member at `lsn` is behind the required position. One on an ancestor timeline is compared in the same way."""
+    if lsn >= required_lsn:
+        return None
+    warning = "" if member.reads_required else ", but its older agent may still promote it. Upgrade that agent"
+    return Objection(ObjectionKind.LAG, f"{required.objection_text(record)}{warning}")
+
+
+def required_position(
+    group: GroupSpec, record: LeaseRecord, members: Mapping[str, MemberView], engine: Engine, now: Instant
+) -> Position | None:
+    """Return the position that a candidate must have reached in `async` (see required.py), or None if there is none.
+
+    The voters may have learned a later one in failsafe mode than the record has.
+    """
+    reported = (record.required, *(member.leader_required for member in members.values() if is_fresh(member, group.renew_s, now)))
+    position = max((position for position in reported if position is not None), default=None)
+    if position is None or record.sync_set is not None:
+        return None
+    return position if engine.survives_a_crash else within_existing_data(position, group, record, members, engine, now)
+
+
+def within_existing_data(
+    position: Position, group: GroupSpec, record: LeaseRecord, members: Mapping[str, MemberView], engine: Engine, now: Instant
+) -> Position:
+    """Return `position`, lowered to what some Redis may still have. Waiting cannot bring back the rest.
+
+    Unlike for max_lag, an unreachable leader counts without an append-only file. Its host may only stall, or have the writes in a snapshot.
+    """
+    leaders = (members[name] for name in _last_leaders(record) if name in members)
+    lsns = [surviving_position(replace(leader, is_append_only=True), position, group.renew_s, now).lsn for leader in leaders]
+    known = (members[name] for name in group.members if name in members)
+    lsns += [_position(member).lsn for member in known if member.diverged is None and not engine.divergence(member, record)]
+    return replace(position, lsn=min(position.lsn, max(lsns, default=0)))
+
+
+def _last_leaders(record: LeaseRecord) -> set[str]:
+    """Return the lease holder and the member that was promoted last."""
+    return {record.holder, *[promotion.node for promotion in record.promotions if not promotion.is_reserved][-1:]}
+
+
 def last_leader_position(
     group: GroupSpec, record: LeaseRecord, members: Mapping[str, MemberView], engine: Engine, now: Instant
 ) -> Position:
@@ -415,8 +463,7 @@ def last_leader_position(
     recorded = max([record.wrote_to or EMPTY_POSITION, *failsafe_positions])
     completed_promotions = [promotion for promotion in record.promotions if not promotion.is_reserved]
     if not engine.survives_a_crash:
-        leaders = {record.holder, *(promotion.node for promotion in completed_promotions[-1:])}
-        return max(surviving_position(members.get(name), recorded, group.renew_s, now) for name in leaders)
+        return max(surviving_position(members.get(name), recorded, group.renew_s, now) for name in _last_leaders(record))
     holder = members.get(record.holder)
     reported = EMPTY_POSITION if holder is None else _position(holder)
     was_promoted = any(promotion.epoch == record.epoch and promotion.node == record.holder for promotion in completed_promotions)

@@ -17,6 +17,7 @@ from collections.abc import Container
 from agent.decision.election.quorum import last_heartbeats
 from agent.decision.engine_contract import Engine, Loss, has_durable_data
 from agent.decision.lease import Acknowledged, LeaseRecord
+from agent.decision.replication import required
 from agent.decision.view import MemberView, ServiceState, ServiceView, View
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.text import size_text
@@ -106,6 +107,8 @@ def data_loss(view: View, record: LeaseRecord, candidates: Container[str], engin
     cause = engine.divergence(local_member, record)
     if not cause and missing_wal_bytes > (0 if is_sync else view.group.max_lag_bytes):
         cause = missing_wal_text(missing_wal_bytes)
+    if not cause and not is_sync and lacks_required(local_member, record):
+        cause = f"it {required.objection_text(record)}"
     if not cause and standbys_ahead:
         cause = f"{standbys_ahead[0]} has newer WAL"
     if cause:
@@ -116,6 +119,10 @@ def data_loss(view: View, record: LeaseRecord, candidates: Container[str], engin
     if was_primary and missing_wal_bytes and len(standbys) < len(others) and waited_s < view.group.restart_timeout_s:
         return Loss(f"{missing_wal_text(missing_wal_bytes)}; waiting for members that may have it", is_inconclusive=True)
     return None
+
+
+def lacks_required(member: MemberView, record: LeaseRecord) -> bool:
+    return member.position is not None and record.required is not None and member.position.lsn < record.required.lsn
 
 
 def _is_ahead(member: MemberView, local_member: MemberView, record: LeaseRecord, engine: Engine) -> bool:

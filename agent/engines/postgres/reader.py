@@ -30,6 +30,7 @@ from agent.decision.replication.durability import is_bypassed
 from agent.decision.view import BLOCKED_COMMIT_S, RefusalCause, Replica, ServiceState, ServiceView
 from agent.engines.local_server import DiskPoll, DiskStalled, LocalServer, Processes
 from agent.engines.postgres.early_commits import EarlyCommits
+from agent.engines.postgres.last_commit import LastCommit
 from agent.engines.postgres.server_files import ServerFiles, find_postmaster, read_files
 from agent.engines.postgres.streams import UNKNOWN, Streams
 from agent.toolkit.clock import Clock, SystemClock
@@ -83,6 +84,7 @@ class PostgresReader:
         self._disk_space = DiskSpace((self._data_dir, self._data_dir / "pg_wal"))
         self.refusals = WriteRefusalDetector()
         self._early_commits = EarlyCommits()
+        self._primary_commits = LastCommit()
         require_no_hidden = partial(require_no_hidden_postgres, str(self._data_dir))
         self.server = LocalServer(instance, partial(find_postmaster, self._data_dir), require_no_hidden, self._clock)
         self._disk = DiskPoll(self._clock)
@@ -373,7 +375,11 @@ class PostgresReader:
             restart_reason=must_restart,
             unknown_replicas=streams.unexpected_replicas(facts.replicas),
             last_write_wall_s=self._last_write_wall_s(facts, Position(timeline, facts.lsn)),
+            committed_lsn=None if facts.in_recovery else self._committed_lsn(facts, timeline),
         )
+
+    def _committed_lsn(self, facts: PostgresFacts, timeline: int) -> int:
+        return self._primary_commits.observe(timeline, facts.ended_transactions, facts.lsn, self._clock.now())
 
     def _last_write_wall_s(self, facts: PostgresFacts, position: Position) -> float | None:
         """Return the time of the last commit that this standby replayed.

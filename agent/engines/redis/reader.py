@@ -32,6 +32,7 @@ from agent.decision.view import Branch, Replica, ServiceState, ServiceView
 from agent.engines.local_server import DiskPoll, DiskStalled, LocalServer, Processes
 from agent.engines.redis.aof_position import AofTracker
 from agent.engines.redis.eligibility import AclProbe, FullSyncTracker, write_refusal
+from agent.engines.redis.last_write import LastWrite
 from agent.toolkit.clients.redis_client import load_redis
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.resolver import UnresolvedName, is_address
@@ -97,6 +98,7 @@ class RedisReader:
         """Why the server failed to start. It is cleared when the server responds."""
         self._is_refusing = False
         self._full_syncs = FullSyncTracker()
+        self._last_write = LastWrite()
         self.server = LocalServer(
             instance, partial(find_server, instance.data_dir), partial(require_no_hidden_redis, instance), self._clock
         )
@@ -228,6 +230,7 @@ class RedisReader:
                 if replica.address in members
             ),
             unknown_replicas=unexpected_replicas((replica.address for replica in facts.replicas), members),
+            committed_lsn=self._last_write.observe(facts.replication_id, facts.history_bytes) if facts.role is Role.MASTER else None,
         )
 
     # ------------------------------------------------------------------ queries and files

@@ -30,6 +30,7 @@ async def request_promises(context: ExecutorContext, command: RequestPromises) -
     if held_lease is None:
         raise CoordinationRefused(f"this node no longer holds a valid lease for epoch {command.epoch}")
     request = failsafe.build_request(held_lease, context.clock.nonce(), command.wrote_to, command.awaited_standbys)
+    request = replace(request, required=command.required)
     if context.runtime_state.went_back and not failsafe.voters_to_contact(held_lease) and not is_unanimous(context, (), []):
         context.runtime_state.held_lease = replace(held_lease, last_round_at=sent_at)  # so that the next round waits for the usual interval
         raise CoordinationRefused("the coordinator's data went back in time, and not every node is a voter")

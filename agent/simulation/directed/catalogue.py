@@ -19,6 +19,7 @@ from agent.simulation.directed import (
     fences,
     handovers,
     lease,
+    old_commits,
     orders,
     pauses,
     preconditions,
@@ -64,6 +65,7 @@ _MODULES = (
     stalls,
     strict,
     suspensions,
+    old_commits,
 )
 SCHEDULES = tuple(value for module in _MODULES for value in vars(module).values() if isinstance(value, DirectedSchedule))
 BY_NAME = {directed.name: directed for directed in SCHEDULES}

@@ -25,6 +25,7 @@ from agent.simulation.mutants import (
     forced,
     handovers,
     lease,
+    old_commits,
     orders,
     pauses,
     preconditions,
@@ -67,6 +68,7 @@ _MODULES = (
     stalls,
     strict,
     suspensions,
+    old_commits,
 )
 MUTANTS = tuple(value for module in _MODULES for value in vars(module).values() if isinstance(value, Mutant))
 BY_NAME = {mutant.name: mutant for mutant in MUTANTS}

@@ -18,7 +18,7 @@ from agent.engines.redis.adapter import redis_service
 from checks.redis.client import Login, network_target
 from checks.redis.commands import PROBE_KEY, Server, is_writable
 from tests.plugins.left_out import require_part
-from tests.polling import eventually_async
+from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.servers.redis_member import RedisMember
 
 pytestmark = pytest.mark.slow
@@ -134,6 +134,34 @@ async def test_exhausted_connections_do_not_hide_the_server_from_its_agent(maste
     assert (await service.read(2.0)).state is ServiceState.PRIMARY
     observation = await unconnected.read(2.0)
     assert observation.state is ServiceState.UNKNOWN, observation.sentence
+    await service.close()
+
+
+@pytest.mark.extended
+async def test_replication_pings_are_not_writes(master: RedisMember) -> None:
+    service = redis_service(parse(ONE_MEMBER_CONFIG.format(port=master.port, folder=Path(master.folder)), "f", {}), "cache", "r1")
+
+    async def offsets() -> tuple[int | None, int]:
+        view = await service.read(WAIT_LIMIT_S)
+        return view.committed_lsn, view.position.lsn
+
+    with RedisMember(require_part("Redis"), "n2") as standby:
+        await standby.do(Start(standby.instance))
+        await standby.do(Copy(standby.instance, master.upstream))
+        await master.ask("CONFIG", "SET", "repl-ping-replica-period", 100_000)
+        await master.ask("SET", "a", "1")
+        written, offset = await offsets()
+        assert written == offset
+        await master.ask("CONFIG", "SET", "repl-ping-replica-period", 5)
+
+        async def has_pinged() -> bool:
+            return (await offsets())[1] > offset
+
+        await eventually_async(has_pinged, WAIT_LIMIT_S, "a PING")
+        await master.ask("CONFIG", "SET", "repl-ping-replica-period", 100_000)
+        assert await offsets() == (written, offset + 14)
+        await master.ask("DEL", "a")
+        assert await offsets() == (offset + 34, offset + 34)
     await service.close()
 
 

@@ -119,6 +119,31 @@ def test_max_lag_does_not_apply_if_the_redis_leaders_host_is_gone() -> None:
     assert ranking_with({"group": {"engine": "redis"}, "lease": {"wrote_to": [3, 9000]}, "members": {"pg1": gone}}).order == ("pg2", "pg3")
 
 
+@pytest.mark.parametrize(
+    ("members", "order"),
+    [
+        pytest.param({"pg1": {"state": "primary", "heard": "60s ago"}}, (), id="the leader may only stall"),
+        pytest.param({"pg1": {"state": "down", "position": "none"}}, (), id="its files are not loaded yet"),
+        pytest.param({"pg1": {"state": "standby", "position": [0, 0]}}, ("pg2", "pg3"), id="it has restarted empty"),
+        pytest.param({"pg1": {"state": "standby", "position": [3, 5050]}}, (), id="its snapshot has some of them"),
+        pytest.param(
+            {"pg1": {"state": "standby", "position": [0, 0]}, "pg3": {"position": [3, 5100], "heard": "60s ago"}},
+            (),
+            id="an unreachable replica had them",
+        ),
+    ],
+)
+def test_old_redis_writes_are_required_while_they_may_exist(members: dict[str, Any], order: tuple[str, ...]) -> None:
+    lease = {"wrote_to": [3, 5100], "required": [3, 5100]}
+    assert ranking_with({"group": {"engine": "redis"}, "lease": lease, "members": members}).order == order
+
+
+def test_objection_warns_of_an_agent_that_ignores_the_required_position() -> None:
+    old, new = (ranking_with({"lease": {"required": [3, 5001]}, "members": {"pg3": {"reads_required": reads}}}) for reads in (False, True))
+    assert old.order == new.order == ()
+    assert old.reasons["pg3"].startswith(f"{new.reasons['pg3']}, ")
+
+
 def test_lag_is_measured_from_the_position_in_a_failsafe_request() -> None:
     reported = {"leader_wrote_to": [3, 9000]}
     assert ranking_with({"members": {"pg3": reported}}).order == ()

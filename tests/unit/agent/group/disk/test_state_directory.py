@@ -233,8 +233,9 @@ RECORD = LeaseRecord("pg", "a", "boot-1", 3, 7, "n7", Terms(5.0, 0.5), LeaseStat
 
 
 async def test_a_leaders_state_has_no_field_that_version_0_1_rejects(path: Path, open_state_dir: OpenStateDir) -> None:
-    state = replace(FULL_STATE, joined_epoch=1, kept_records=(replace(RECORD, acknowledged=Acknowledged("a", 2, 4096)),))
-    await open_state_dir().save("pg", state, durable=True)
+    record = replace(RECORD, acknowledged=Acknowledged("a", 2, 4096))
+    state = replace(FULL_STATE, joined_epoch=1, kept_records=(record,))
+    await open_state_dir().save("pg", replace(state, kept_records=(replace(record, required=Position(2, 4000)),)), durable=True)
     raw = json.loads((path / "groups" / "pg.json").read_bytes())
     assert set(raw) == set(FIELDS_OF_0_1.split())
     assert set(raw["kept_records"][0]) == set(RECORD_FIELDS_OF_0_1.split())

@@ -13,6 +13,7 @@ from agent.simulation.consul import Commit
 from agent.simulation.host import Host
 from agent.simulation.plan import STEP_S
 from agent.simulation.postgres import Database
+from agent.toolkit.instant import has_passed
 
 NO_ACKNOWLEDGED_LOSS = "no-acknowledged-loss"
 MAX_LOSS_TTLS = 3
@@ -55,8 +56,14 @@ class Writes:
         return (MAX_LOSS_TTLS * self._longest_ttl_s + self._longest_lease_s + self._cluster.plan.spec.renew_s) / MIN_CLOCK_RATE
 
     def on_step(self) -> None:
-        if any(host.serves_clients for host in self._cluster.members):
+        if any(host.serves_clients and not self._has_escaped_its_fences(host) for host in self._cluster.members):
             self._served_s += STEP_S
+
+    def _has_escaped_its_fences(self, host: Host) -> bool:
+        """Return whether a primary has outlived both its deadline and a takeover. No election can limit what it accepts then."""
+        deadline = host.watchdog.last_deadline
+        record = self._cluster.lease() if deadline is not None and has_passed(deadline, host.now()) else None
+        return record is not None and record.holder != host.name
 
     def on_read(self, database: Database, writes: list[int]) -> None:
         """Record that clients have read these writes on a primary."""

@@ -236,3 +236,4 @@ def vote_from_previous_epoch_remains(scenario: Scenario) -> Script:
     holder, _, _ = scenario.hosts_by_role()
     scenario.partition_from_consul(holder)
     scenario.partition(holder.name, [former_leader.name])
+    scenario.world.is_idle = True  # so that the former leader stays eligible

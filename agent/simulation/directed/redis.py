@@ -187,7 +187,7 @@ def replica_with_most_data_reports_late(scenario: Scenario) -> Script:
     yield from scenario.wait_until_stable()
     holder, candidate, third = scenario.hosts_by_role()
     scenario.partition(holder.name, [third.name])
-    yield 15.0
+    yield 11.0  # more than max_lag, and within the limit in time
 
     works_again_s = scenario.world.now_s + 13.0
 

@@ -17,7 +17,7 @@ from pathlib import Path
 import psycopg
 
 from actions.base import ActionError, ActionTimeout, CancellableWait, Guard
-from actions.instance_process import POLL_S, Process, identify_process, signal_process
+from actions.instance_process import POLL_S, Process, identify_process, is_exiting, signal_process
 from actions.ownership import create_file
 from actions.postgres import local_wal
 from actions.postgres.action import PostgresAction
@@ -59,12 +59,13 @@ from actions.postgres.session import PostgresSession
 from actions.postgres.settings import NO_TARGET, read_recovery_status
 from agent.toolkit.polling import Polling
 from agent.toolkit.threads import in_thread
-from agent.watchdog.process import is_alive
+from agent.watchdog.process import is_alive, is_killed_but_blocked
 
 KILL_BUDGET_S = 5.0
 ISOLATED = "quorate.isolated"
 """A setting on the command line of an isolated server, by which a restarted agent recognises it."""
 ARCHIVE_POLL_S = 1.0
+EXIT_POLL_S = 0.05
 MAX_REPLAY_S = 86400.0
 EXIT_GRACE_S = 0.5
 """How long the remaining processes may take to exit after a shutdown. The archiver may be waiting for an unresponsive archive."""
@@ -128,6 +129,7 @@ class Start(PostgresAction[Process]):
     async def _apply(self, guard: Guard) -> Process:
         data_dir = self.instance.data_dir
         upstream_wait = guard.wait if self._has_upstream else CancellableWait()
+        await Polling(None, EXIT_POLL_S).until(lambda: in_thread(lambda: not _has_dying_processes(data_dir)))
         if await in_thread(current_postmaster, data_dir) is None:
             await in_thread(self._require_startable)
             if problem := await other_cluster_problem(self.instance):  # that one is not sealed, and no watchdog guards it
@@ -161,6 +163,8 @@ class Start(PostgresAction[Process]):
         return postmaster
 
     def timeout_reason(self) -> str:
+        if _has_dying_processes(self.instance.data_dir):
+            return "killed processes of an earlier run are still waiting for the disk"
         if current_postmaster(self.instance.data_dir) is None:
             return "Postgres is not running"
         return f"Postgres is still recovering ({start_error(self.instance) or 'nothing in its log'})"
@@ -293,6 +297,11 @@ class Start(PostgresAction[Process]):
             await self.session.rows("SELECT 1")
             return True
         return False
+
+
+def _has_dying_processes(data_dir: Path) -> bool:
+    """Return whether a process of the server has been killed and has yet to exit. A fence does not wait for one that the disk holds up."""
+    return any(is_exiting(pid) or is_killed_but_blocked(pid) for pid in processes_of(data_dir))
 
 
 async def restart_reason(instance: PostgresInstance, group: GroupHistory) -> str:

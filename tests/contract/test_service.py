@@ -12,7 +12,6 @@ from pathlib import Path
 import pytest
 
 from actions.base import ActionTooLate, Guard
-from actions.postgres.process import processes_of
 from agent.configuration.model import EXTERNAL_FAILOVER_ENGINES
 from agent.configuration.sections.instances import INSTANCES
 from agent.configuration.sections.instances import Service as Section
@@ -139,8 +138,6 @@ async def test_fence_stops_the_service_and_it_restarts_as_a_standby(service: Ser
     for _ in range(2):
         await service.fence(GUARD)
         assert await read_state(service) is ServiceState.DOWN
-    if isinstance(service, PostgresAdapter):  # its fence does not wait for a killed process that the disk keeps from exiting
-        await eventually_async(lambda: not processes_of(service._instance.data_dir))
     await service.start(GUARD)
     assert await read_state(service) is ServiceState.STANDBY, "a fenced service must restart as a standby"
 

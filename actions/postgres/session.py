@@ -94,6 +94,12 @@ class PostgresSession:
         await self.rows("SELECT 1", timeout_s=timeout_s)
         return await self.connection(timeout_s)
 
+    async def disconnect_if_idle(self) -> None:
+        """Close the connection, unless a task is using it."""
+        connection = self._connection
+        if connection is not None and not connection.lock.locked():
+            await self.disconnect()
+
     async def disconnect(self) -> None:
         """Close the connection. The next query opens a new one."""
         connection = self._connection

@@ -217,6 +217,8 @@ class Stop(RedisAction[int | None]):
         try:
             async with asyncio.timeout(CATCH_UP_TIMEOUT_S + self.instance.query_timeout_s), connected(self.instance.local) as session:
                 info = await session.info()
+                if "shutdown_in_milliseconds" in info:  # a further SHUTDOWN would only join the wait for the replicas
+                    await session.execute("SHUTDOWN", "ABORT")
                 if info["role"] != "master":
                     return int(info["master_repl_offset"]), True
                 try:

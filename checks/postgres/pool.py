@@ -60,6 +60,10 @@ class _ConnectionPool:
         if entry is not None and len(entry.idle) > 1:
             await entry.idle.pop(0).close()
 
+    async def close_idle(self, target: Target) -> None:
+        while (connection := self.take(target)) is not None:
+            await connection.close()
+
     def note_login(self, target: Target) -> None:
         """Postpone the periodic login of every check of this target."""
         entry = self._by_target.get(_key(target))
@@ -85,6 +89,15 @@ def _key(target: Target) -> _Key:
 
 
 _POOL = _ConnectionPool()
+
+
+async def _log_in(target: Target, progress: Progress, resolver: Resolver) -> Connection:
+    try:
+        return await connect(target, progress, resolver)
+    except ProbeFailed as error:
+        if error.failure.reason is Reason.STOPPING:  # a smart shutdown would wait for them
+            await _POOL.close_idle(target)
+        raise
 
 
 class PooledConnection:
@@ -119,7 +132,7 @@ class PooledConnection:
                 self.runs_since_login += 1
                 self._must_log_in = False
                 return result
-        result = await self._run_on(await connect(target, progress, resolver), target, query)
+        result = await self._run_on(await _log_in(target, progress, resolver), target, query)
         _POOL.note_login(target)
         if must_log_in:
             await _POOL.close_previous(target)

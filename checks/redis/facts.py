@@ -103,6 +103,8 @@ class RedisFacts(Facts):
     has_blocked_clients: bool = False
     """Whether a client waits, in a blocking command or because of CLIENT PAUSE."""
     is_at_maxclients: bool = False
+    is_stopping: bool = False
+    """Whether a shutdown is waiting for replicas, which blocks writes for up to shutdown-timeout."""
 
 
 def parse_info(text: str) -> RedisFacts:
@@ -129,6 +131,7 @@ def parse_info(text: str) -> RedisFacts:
         needs_replicas="min_slaves_good_slaves" in info,
         has_blocked_clients=info.get("blocked_clients", "0") != "0",
         is_at_maxclients=0 < int(info.get("maxclients", 0)) <= int(info.get("connected_clients", 0)) + int(info["connected_slaves"]),
+        is_stopping="shutdown_in_milliseconds" in info,
     )
 
 

@@ -119,6 +119,9 @@ class PostgresAdapter:
         view = await self._reader.read(timeout_s)
         if (files := self._reader.files) is not None:
             self.data_dir = files.real_data_dir
+        if view.is_stopping:  # a smart shutdown would wait for them
+            for session in (self._session, self._upkeep.session, self._logical_slots.session):
+                await session.disconnect_if_idle()
         self._inspection.observe(view)
         self._upkeep.observe(view)
         self._logical_slots.observe(view)
@@ -382,7 +385,7 @@ class StuckStart:
     def reason(self, service: ServiceView, group: GroupHistory) -> str:
         """Return why the server has to be restarted, or "". The WAL is read in the background, at most once every STUCK_S."""
         now = self._clock.now()
-        if service.state is not ServiceState.STARTING:
+        if service.state is not ServiceState.STARTING or service.is_stopping:
             if self._check is not None:
                 self._check.cancel()
             self._checked = None

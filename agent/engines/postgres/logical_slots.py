@@ -38,7 +38,7 @@ class LogicalSlotKeeper:
     def __init__(self, instance: PostgresInstance, commit_waits: CommitWaits) -> None:
         self._instance = instance
         self._commit_waits = commit_waits
-        self._session = PostgresSession(instance)
+        self.session = PostgresSession(instance)
         self._due = asyncio.Event()
         self._role = ServiceState.UNKNOWN
         self._replicas: frozenset[str] = frozenset()
@@ -65,16 +65,16 @@ class LogicalSlotKeeper:
         with contextlib.suppress(ActionError, psycopg.Error, OSError):
             await self._read_state()
             if not self._instance.keeps_logical_slots:
-                await remove_settings(self._instance, self._session)
-                await self._session.disconnect()
+                await remove_settings(self._instance, self.session)
+                await self.session.disconnect()
                 return
-            await self._commit_waits.repair_logical_slot_settings(self._session)
+            await self._commit_waits.repair_logical_slot_settings(self.session)
             if self._role is ServiceState.PRIMARY and self._snapshots_left and self.state is not None and self.state.failover:
                 self._snapshots_left -= 1
-                await self._session.rows("SELECT pg_log_standby_snapshot()")
+                await self.session.rows("SELECT pg_log_standby_snapshot()")
 
     async def _read_state(self) -> None:
-        slots, setting = (await self._session.rows(_STATE_QUERY))[0]
+        slots, setting = (await self.session.rows(_STATE_QUERY))[0]
         awaited_slots = {name.strip(' "') for name in (setting or "").split(",")}
         awaited = tuple(node for node in self._instance.other_members if slot_name(node) in awaited_slots)
         state = LogicalSlots(tuple(slots[:MAX_SLOTS]), awaited, self._instance.keeps_logical_slots)
@@ -83,4 +83,4 @@ class LogicalSlotKeeper:
         self.state = state
 
     async def close(self) -> None:
-        await self._session.disconnect()
+        await self.session.disconnect()

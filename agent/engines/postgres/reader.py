@@ -4,6 +4,9 @@
 its position. A server that has responded before and no longer does is HUNG; one that has never responded is STARTING. If the agent cannot
 see the status (wrong password, no free connection), it is UNKNOWN, which never triggers an action. A primary whose WAL disk hangs still
 responds, and is reported as unhealthy. A standby whose files cannot be read in time is UNKNOWN, so outdated files never permit a promotion.
+
+An answer on the persistent connection is no evidence that new clients are served. A server whose shutdown has begun is STARTING with
+`is_stopping`, and one whose postmaster answers no new connection is HUNG.
 """
 
 from __future__ import annotations
@@ -31,6 +34,7 @@ from agent.decision.view import BLOCKED_COMMIT_S, RefusalCause, Replica, Service
 from agent.engines.local_server import DiskPoll, DiskStalled, LocalServer, Processes
 from agent.engines.postgres.early_commits import EarlyCommits
 from agent.engines.postgres.last_commit import LastCommit
+from agent.engines.postgres.new_connections import NewConnections
 from agent.engines.postgres.server_files import ServerFiles, find_postmaster, read_files
 from agent.engines.postgres.streams import UNKNOWN, Streams
 from agent.toolkit.clock import Clock, SystemClock
@@ -61,6 +65,8 @@ WAL_STALLED = "commits are waiting for the WAL disk"
 KILLED_BUT_BLOCKED = "Postgres was killed, and its processes are waiting for the disk before they can exit"
 FILES_BLOCKED = "Postgres is not running, and its disk does not respond"
 UNINITIALISED = ServiceView(ServiceState.DOWN, sentence="the data directory is not initialised", initialised=False)
+STOPPING = ServiceView(ServiceState.STARTING, sentence="Postgres is shutting down", is_stopping=True)
+NO_NEW_CONNECTIONS = "the postmaster does not answer new connections"
 UNKNOWN_UPSTREAM = "an unknown server"
 PAUSED = "WAL replay is paused, but a failover with no other candidate would resume it. To resume it, run SELECT pg_wal_replay_resume()"
 
@@ -81,6 +87,7 @@ class PostgresReader:
         self.streams = Streams((instance.node, *upstreams), {})
         self._connection: Connection | None = None
         """A separate connection for the status, so that no action can block it."""
+        self._new_connections = NewConnections(instance, self._clock)
         self._disk_space = DiskSpace((self._data_dir, self._data_dir / "pg_wal"))
         self.refusals = WriteRefusalDetector()
         self._early_commits = EarlyCommits()
@@ -169,6 +176,11 @@ class PostgresReader:
         self._last_response = replace(view, has_unprotected_commits=self._early_commits.observe(view, facts.ended_below_xid))
         if effective_sync is not None and effective_sync is self.effective_sync and is_bypassed(effective_sync[0], view):
             self.effective_sync = None  # even if the same names are restored by hand, a standby has to catch up again
+        if files.is_stopping:
+            await self._disconnect()  # a smart shutdown would wait for this connection
+            return STOPPING
+        if self._new_connections.are_unanswered(process, is_disk_stalled=view.is_waiting_for_disk or bool(self._disk.findings)):
+            return ServiceView(ServiceState.HUNG, sentence=NO_NEW_CONNECTIONS)
         return self._last_response
 
     async def _files_for(self, process: Process, facts: PostgresFacts, timeout_s: float) -> tuple[ServerFiles, str]:
@@ -279,7 +291,7 @@ class PostgresReader:
             return ServiceView(ServiceState.STARTING, sentence="Postgres has just been started")
         self._exiting_since = self._exiting_since or self._clock.now()
         if has_shut_down and observer_elapsed_s(self._exiting_since, self._clock.now()) < LEFTOVER_GRACE_S:  # a fence would cancel the stop
-            return ServiceView(ServiceState.STARTING, sentence="Postgres is shutting down", is_stopping=True)
+            return STOPPING
         return ServiceView(ServiceState.CRASHED, sentence="the postmaster has exited, but other Postgres processes remain")
 
     def _blocked_view(self, sentence: str) -> ServiceView:
@@ -313,7 +325,7 @@ class PostgresReader:
         if has_responded and reason not in TRANSIENT_REASONS | INCONCLUSIVE_REASONS:
             return ServiceView(ServiceState.HUNG, sentence=sentence, is_busy=await self._is_busy(timeout_s))
         files = await self._read_files(timeout_s)
-        if reason in INCONCLUSIVE_REASONS:
+        if reason in INCONCLUSIVE_REASONS and not files.is_stopping:
             return ServiceView(ServiceState.UNKNOWN, sentence=sentence)
         # A failover is quicker than crash recovery. A primary without the seal belongs to the operator, and is left to recover.
         was_primary = has_responded and self._last_response.state is ServiceState.PRIMARY
@@ -416,7 +428,14 @@ class PostgresReader:
         """
         if self._connection is None or self._connection.closed:
             self._connection = await connect(target_of(self._instance), Progress(RunLog()))
+            self._new_connections.note_login()
         return self._connection
+
+    async def _disconnect(self) -> None:
+        connection = self._connection
+        self._connection = None
+        if connection is not None:
+            await connection.close()
 
     async def minimum_settings(self) -> Mapping[str, int]:
         try:
@@ -426,8 +445,8 @@ class PostgresReader:
 
     async def close(self) -> None:
         await self._disk.close()
-        if self._connection is not None:
-            await self._connection.close()
+        await self._new_connections.close()
+        await self._disconnect()
 
 
 def _describe_restore(target: str) -> str:

@@ -90,7 +90,7 @@ def _read(instance: PostgresInstance, volumes: Iterable[Path], facts: PostgresFa
         real_data_dir=Path(os.path.realpath(data_dir)),
         has_data=facts is not None or (data_dir / "PG_VERSION").exists(),
         is_sealed=is_sealed(data_dir),
-        is_stopping=facts is None and is_stopping(data_dir),
+        is_stopping=is_stopping(data_dir),
         free_bytes=free_space(volumes),
         timeline=timeline,
         history=tuple(Branch(parent, lsn) for parent, lsn in read_history(data_dir, timeline)) if timeline else (),

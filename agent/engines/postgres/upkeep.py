@@ -44,7 +44,7 @@ class Upkeep:
         self._commit_waits = commit_waits
         self._data_bytes = data_bytes
         self._clock = clock
-        self._session = PostgresSession(instance)
+        self.session = PostgresSession(instance)
         self._certificates = CertificateRenewal(instance)
         self._due = asyncio.Event()
         self._view = ServiceView(ServiceState.UNKNOWN)
@@ -89,45 +89,45 @@ class Upkeep:
                 await self._maintain_standby()
 
     async def _maintain_primary(self) -> None:
-        await self._session.disconnect()  # which drops the temporary slot that it had as a standby
+        await self.session.disconnect()  # which drops the temporary slot that it had as a standby
         try:
             if timeline := self._timeline_to_checkpoint():
-                needs_checkpoint = (await self._session.rows(_NEEDS_CHECKPOINT_QUERY, (timeline,)))[0][0]
+                needs_checkpoint = (await self.session.rows(_NEEDS_CHECKPOINT_QUERY, (timeline,)))[0][0]
                 self._checkpointed_timeline = timeline
                 if needs_checkpoint:
                     await self._request_checkpoint()
             await self._renew_certificates()
             free_bytes = await self._free_wal_bytes()
-            if await drop_oversized_slots(self._session, free_bytes, self._data_bytes() or free_bytes):
+            if await drop_oversized_slots(self.session, free_bytes, self._data_bytes() or free_bytes):
                 await self._request_checkpoint()  # which frees the space
         finally:
-            await self._session.disconnect()
+            await self.session.disconnect()
 
     async def _renew_certificates(self) -> None:
         with contextlib.suppress(psycopg.Error):
-            await self._certificates.reload_if_changed(self._session)
+            await self._certificates.reload_if_changed(self.session)
 
     async def _request_checkpoint(self) -> None:
         """Start an immediate checkpoint. It continues when the statement times out."""
         with contextlib.suppress(ActionError, psycopg.Error):
-            await self._session.rows("CHECKPOINT", once=True)
+            await self.session.rows("CHECKPOINT", once=True)
 
     async def _maintain_standby(self) -> None:
         await self._renew_certificates()
         if not self.keeps_member_slots:
-            await drop_abandoned_slots(self._session)
+            await drop_abandoned_slots(self.session)
         upstream = self._upstreams.get(self._view.upstream or "")
         others = [node for node in self._upstreams if node != self._view.upstream]
         if upstream is not None and others:
-            await reserve_wal(self._instance, self._session, upstream, others, await self._free_wal_bytes())
+            await reserve_wal(self._instance, self.session, upstream, others, await self._free_wal_bytes())
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(RELOAD_TIMEOUT_S):
-                await self._commit_waits.wait_until_enabled(self._session)
+                await self._commit_waits.wait_until_enabled(self.session)
         if not others:
-            await self._session.disconnect()
+            await self.session.disconnect()
 
     async def _free_wal_bytes(self) -> int:
         return (await in_thread(shutil.disk_usage, self._instance.data_dir / "pg_wal")).free
 
     async def close(self) -> None:
-        await self._session.disconnect()
+        await self.session.disconnect()

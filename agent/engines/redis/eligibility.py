@@ -82,6 +82,8 @@ async def write_refusal(
     The test is a write command that changes nothing, so Redis itself gives the answer. It is sent only if INFO shows a possible cause. The
     only sign of a pause is that it blocks clients, such as the other nodes' probes.
     """
+    if facts.role is Role.MASTER and facts.is_stopping:
+        return RefusalCause.OTHER.value, "Redis is shutting down, and blocks writes while it waits for its replicas"
     is_full = 0 < facts.memory.limit_bytes <= facts.memory.used_bytes
     if facts.role is Role.MASTER and (facts.failed_saves or is_full or facts.needs_replicas or facts.has_blocked_clients or was_refusing):
         try:
@@ -91,7 +93,7 @@ async def write_refusal(
                 cause, message = REFUSALS[error.code]
                 return cause.value, message
             if error.failure.reason is Reason.TIMEOUT:
-                return RefusalCause.OTHER.value, "Redis blocks writes, as it does during CLIENT PAUSE or a shutdown"
+                return RefusalCause.OTHER.value, "Redis blocks writes. To end a CLIENT PAUSE, run `CLIENT UNPAUSE`"
     return "", ""
 
 

@@ -52,6 +52,7 @@ TRANSIENT_REASONS = frozenset({Reason.STARTING, Reason.REFUSED, Reason.UNREACHAB
 """Connection failures of a server that is starting or stopping; a missing socket counts as LOCAL. None of them makes it HUNG."""
 MAXCLIENTS_REASONS = frozenset({Reason.FULL, Reason.CLOSED})
 """A server at maxclients sends an error and disconnects, often before it has read the command. It still serves its other clients."""
+SPARED = "quorate waits if it has the only copy of the data. To give up its unsaved writes, run `kill -KILL {pid}`"
 AT_MAXCLIENTS = fault(Source.SERVER, "maxclients", "Redis refuses new connections. Raise maxclients, or close idle connections")
 
 
@@ -147,6 +148,8 @@ class RedisReader:
             remaining = "" if facts.loading_left_s is None else f" (about {facts.loading_left_s:g} s left)"
             loading = f"Redis is loading its dataset and cannot serve requests yet{remaining}"
             return ServiceView(ServiceState.STARTING, sentence=loading, error=loading)
+        if facts.is_stopping and facts.role is Role.REPLICA:
+            return ServiceView(ServiceState.STARTING, sentence="Redis is shutting down", is_stopping=True)
         await self._poll_files(process, facts, timeout_s)
         files = self.files
         entry = files.entry
@@ -197,7 +200,8 @@ class RedisReader:
             return ServiceView(ServiceState.UNKNOWN, sentence=sentence)
         is_busy_reply = isinstance(error, Refused) and error.code == "BUSY"  # only after busy-reply-threshold, and only in a script
         if is_busy_reply or (self._responded_process == process and reason not in TRANSIENT_REASONS):
-            return ServiceView(ServiceState.HUNG, sentence=sentence, is_busy=is_busy_reply or is_runnable(process[0]))
+            advice = f"{sentence}. {SPARED.format(pid=process[0])}"
+            return ServiceView(ServiceState.HUNG, sentence=sentence, error=advice, is_busy=is_busy_reply or is_runnable(process[0]))
         return ServiceView(ServiceState.STARTING, sentence=sentence, is_stopping=is_exiting(process[0]))
 
     async def _timeline_of(self, facts: RedisFacts) -> HistoryEntry | None:
@@ -221,6 +225,7 @@ class RedisReader:
             upstream=self._nodes.get((link.host, link.port), UNKNOWN_UPSTREAM) if link is not None and has_upstream else None,
             receiving=link is not None and has_upstream and link.is_up,
             is_copying=link is not None and has_upstream and link.is_syncing,
+            is_stopping=facts.is_stopping,
             sealed=files.is_sealed,
             findings=(AT_MAXCLIENTS,) if facts.is_at_maxclients else (),
             replication_id="" if is_empty else facts.replication_id,

@@ -436,3 +436,30 @@ async def test_kill_waits_for_threads_that_outlive_the_main_thread(redis1: Redis
         assert processes_of(data_dir) == ()
     finally:
         await process.communicate(b"\n")
+
+
+@ON_BOTH
+async def test_shutdown_that_waits_for_a_replica_is_reported_and_can_be_finished(redis1: RedisMember, redis2: RedisMember) -> None:
+    await start_pair(redis1, redis2)
+    await redis1.ask("CONFIG", "SET", "shutdown-timeout", 3600)
+    primary, replica = (find_server(member.instance.data_dir) for member in (redis1, redis2))
+    assert primary is not None
+    assert replica is not None
+    adapter = RedisAdapter(replace(redis1.instance, start_timeout_s=WAIT_LIMIT_S), {}, {}, 2.0)
+    os.kill(replica.pid, signal.SIGSTOP)
+    try:
+        await redis1.ask("SET", "a", "2")
+        assert not (await adapter.read(WAIT_LIMIT_S)).is_stopping
+        os.kill(primary.pid, signal.SIGTERM)
+
+        async def is_stopping() -> bool:
+            return (await adapter.read(WAIT_LIMIT_S)).is_stopping
+
+        await eventually_async(is_stopping)
+        assert (await adapter.read(WAIT_LIMIT_S)).refusal_cause == "other"
+        assert await adapter.stop(redis1.guard) is not None
+        await adapter.start(redis1.guard)
+        assert await redis1.ask("GET", "a") == "2"
+    finally:
+        os.kill(replica.pid, signal.SIGCONT)
+        await adapter.close()

@@ -311,11 +311,19 @@ class LabHost:
     def psql(self, sql: str, timeout_s: float = 10.0) -> str | None:
         """Run SQL over the local socket. Return the output, or None if the query fails or times out."""
         assert self.server is not None
+        return self._psql(self.host, self.server.socket_dsn(), sql, timeout_s)
+
+    def psql_from(self, client: Host, sql: str, timeout_s: float = 10.0) -> str | None:
+        """Like `psql`, but as the lab's client, on a new connection from that host."""
+        return self._psql(client, self.conninfo(), sql, timeout_s)
+
+    def _psql(self, client: Host, conninfo: str, sql: str, timeout_s: float) -> str | None:
+        assert self.server is not None
         if not self.is_running:
             return None
-        command = [str(self.server.bin_dir / "psql"), "-XAtq", "-v", "ON_ERROR_STOP=1", "-c", sql, self.server.socket_dsn()]
+        command = [str(self.server.bin_dir / "psql"), "-XAtq", "-v", "ON_ERROR_STOP=1", "-c", sql, conninfo]
         try:
-            result = self.host.run(["env", f"PGCONNECT_TIMEOUT={CONNECT_TIMEOUT_S}", *command], timeout_s)
+            result = client.run(["env", f"PGCONNECT_TIMEOUT={CONNECT_TIMEOUT_S}", *command], timeout_s)
         except subprocess.TimeoutExpired:  # the server is frozen
             return None
         return result.stdout.strip() if result.returncode == 0 else None

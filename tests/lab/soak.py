@@ -2,7 +2,8 @@
 
 The test ends at the first violation: a split brain, a lost acknowledged write, or a group that does not recover by itself. It then saves
 the seed, the round as a scenario file, the timeline and all logs. A failure of the lab itself raises LabFailed. Excused rounds, which are
-outside quorate's guarantees, are counted separately and only have to recover.
+outside quorate's guarantees, are counted separately and only have to recover. Recovery is judged by new connections, because those that
+are already open survive a smart shutdown.
 
 A second client records a history of appends and reads on every member, which is checked at the end (client_history/).
 """
@@ -28,6 +29,7 @@ from tests.lab.faults import injection
 from tests.lab.lab import SMALL_DISKS, Lab, ProgressCallback
 from tests.lab.measurement import measures
 from tests.lab.measurement.polling_connection import now_ns
+from tests.lab.measurement.postgres_client import SAMPLE_SQL, WRITE_ACCEPTED
 from tests.lab.measurement.processes import TimelineEntry
 from tests.lab.network import LabFailed
 from tests.lab.runner import build_timeline, read_lost_rows
@@ -192,7 +194,7 @@ class Soak:
         deadline_ns = healed_ns + int(timeout_s * 1e9)
         while now_ns() < deadline_ns:
             lab.client.check_running()
-            if lab.has_recovered(healed_ns):
+            if lab.has_recovered(healed_ns) and serves_new_clients(lab):
                 self._report.recovery_s_max = max(self._report.recovery_s_max, round((now_ns() - healed_ns) / 1e9, 3))
                 return
             time.sleep(POLL_INTERVAL_S)
@@ -271,6 +273,12 @@ class Soak:
             (logs / "last_round.yaml").write_text(as_scenario(self._last_round, self._report.mode), encoding="utf-8")
         self._report.logs = str(logs)
         (logs / "report.json").write_text(json.dumps(asdict(self._report), indent=1), encoding="utf-8")
+
+
+def serves_new_clients(lab: Lab) -> bool:
+    """Return whether every member answers a new connection from the client's host, and exactly one of them commits a write on it."""
+    answers = [host.psql_from(lab.client.host, SAMPLE_SQL) for host in lab.members()]
+    return None not in answers and answers.count(WRITE_ACCEPTED.decode()) == 1
 
 
 def run(

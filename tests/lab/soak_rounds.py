@@ -132,6 +132,28 @@ def _restart_alone_then_fail(_: random.Random) -> list[RawStep]:
     ]
 
 
+def _fail_over_to_stopping_standbys(rng: random.Random) -> list[RawStep]:
+    """The standbys begin a smart shutdown, which the client's connections hold up, and the primary crashes."""
+    return [
+        {"fault": Fault.END_SERVICE, "host": "standby"},
+        {"at": round(rng.uniform(0.0, 2.0), 2), "fault": Fault.KILL_SERVICE, "host": "leader"},
+    ]
+
+
+def _shut_down_alone(_: random.Random) -> list[RawStep]:
+    """The primary begins a smart shutdown while no standby is connected to it."""
+    return [
+        {"fault": Fault.FREEZE_SERVICE, "host": "standby"},
+        {"at": 5.0, "fault": Fault.END_SERVICE, "host": "leader"},
+        {"at": 5.0, "fault": Fault.KILL_SERVICE, "host": "standby"},
+    ]
+
+
+def _stall(rng: random.Random) -> list[RawStep]:
+    """All hosts lose each other, and in half of the cases the client too."""
+    return [{"fault": Fault.PARTITION, "a": ("h1", "h2", "h3"), "b": rng.choice((("h1", "h2", "h3"), "all"))}]
+
+
 def _config_change(rng: random.Random) -> list[RawStep]:
     change = rng.choice(({"groups.main.max_lag": "8MiB"}, {"groups.main.lease.ttl": "never"}, {"groups.main.quorum": {"patience": "20s"}}))
     return [{"fault": Fault.CONFIG_CHANGE, "host": rng.choice((*TARGET_ROLES, "all")), "set": change}]
@@ -144,6 +166,9 @@ def _coordinator_down(rng: random.Random) -> list[RawStep]:
 
 FAULT_GENERATORS: Mapping[str, Callable[[random.Random], list[RawStep]]] = {
     "kill_service": _on_a_member(Fault.KILL_SERVICE),
+    "end_service": _on_a_member(Fault.END_SERVICE),
+    "fail_over_to_stopping_standbys": _fail_over_to_stopping_standbys,
+    "shut_down_alone": _shut_down_alone,
     "kill_agent": _on_a_member(Fault.KILL_AGENT),
     "kill_agent_for_good": _on_the_leader(Fault.KILL_AGENT, stay="dead"),
     "kill_watchdog": _on_a_member(Fault.KILL_WATCHDOG),
@@ -154,6 +179,7 @@ FAULT_GENERATORS: Mapping[str, Callable[[random.Random], list[RawStep]]] = {
     "host_down": _on_a_member(Fault.HOST_DOWN),
     "host_of_coordinator_leader_down": _fixed_step(fault=Fault.HOST_DOWN, host="coordinator_leader"),
     "partition": _partition,
+    "stall": _stall,
     "one_way": _one_way,
     "loss": _loss,
     "crash_in_failover": _crash_in_failover,

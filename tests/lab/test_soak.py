@@ -146,3 +146,10 @@ def test_client_history_has_no_finding_for_the_same_partition_in_sync(tmp_path: 
 def test_soak_test_without_a_promotion_is_inconclusive(tmp_path: Path) -> None:
     exit_code, report = run_one_round("sync", seed_that_starts_with("kill_watchdog standby", min_hold_s=2), tmp_path)
     assert (exit_code, report["client_history"]["inconclusive"]) == (2, ["promotions"]), report
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("lab_requirements")
+def test_group_recovers_from_smart_shutdowns_that_the_client_holds_up(tmp_path: Path) -> None:
+    _, report = run_one_round("sync", seed_that_starts_with("end_service standby", min_hold_s=1), tmp_path)
+    assert (report["rounds"], report["failed"]) == (1, []), report

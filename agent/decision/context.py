@@ -721,7 +721,7 @@ class Context:
         older.
         """
         assert self.held_lease is not None
-        reachable_members = (m for m in self.view.members.values() if quorum.is_fresh(m, self.group.renew_s, self.now))
+        reachable_members = [m for m in self.view.members.values() if quorum.is_fresh(m, self.group.renew_s, self.now)]
         not_running = {
             m.name for m in reachable_members if m.state in candidate.NOT_RUNNING_STATES and m.name not in self.view.service.sync_names
         }
@@ -732,9 +732,8 @@ class Context:
             group = replace(group, sites=None)
         if self.unfit and self.target_awaiting_sync is None and not self.in_flight(StopService):
             group = durability.without_unfit_standbys(group, self.view, self.unfit, self.now)
-        shutting_down = {
-            name for name, m in self.view.members.items() if m.is_shutting_down and quorum.is_fresh(m, group.renew_s, self.now)
-        }
+        shutting_down = {member.name for member in reachable_members if member.is_shutting_down}
+        shutting_down |= durability.replaceable_stopping(group, self.view, reachable_members)
         return durability.plan_without(shutting_down, group, self.held_lease.record, self.view.service, self.memory.sync_missing_since)
 
     @property

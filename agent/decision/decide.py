@@ -115,6 +115,7 @@ def _updated_memory(ctx: Context) -> Memory:
         outranked_since=since(ctx.is_outranked, memory.outranked_since),
         rerouting_since=since(stale_clients.is_rerouting(ctx), memory.rerouting_since),
         rerouted_since=since(stale_clients.is_rerouted(ctx), memory.rerouted_since),
+        stopping_since=since(ctx.view.service.is_stopping, memory.stopping_since),
         last_expired_at=ctx.now if ctx.is_past_deadline or suspension.is_overdue(ctx) else memory.last_expired_at,
         last_primary_epoch=held_lease.epoch if held_lease is not None and is_writable else memory.last_primary_epoch,
         leader_lsns=recent_positions.with_sample(memory.leader_lsns, _asynchronous_primary_lsn(ctx), ctx.group.renew_s, ctx.now),

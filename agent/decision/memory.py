@@ -39,6 +39,8 @@ class Memory:
     """Since when this node has been a standby while the leader maintains its DNS records and proxies."""
     rerouted_since: Instant | None = None
     """Since when another member has been the leader, with its DNS records and proxies pointing to it."""
+    stopping_since: Instant | None = None
+    """Since when the local server has been shutting down."""
     last_expired_at: Instant | None = None
     """When this node last found its own deadline passed. A late renewal may still have saved the lease, but not the service."""
     last_primary_epoch: int | None = None

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 
-from agent.decision import command_builders, conditions, safeguards, shutdown, sites, suspension
+from agent.decision import command_builders, conditions, safeguards, shutdown, sites, stuck_shutdown, suspension
 from agent.decision.command import (
     AssignVips,
     CastVote,
@@ -240,6 +240,18 @@ TABLE: tuple[Rule, ...] = (
         "A recovery is in progress. Stop a primary cleanly, start the service read-only if it is needed, and read its final position.",
         lambda ctx: order_rules.suspends_service_rules(ctx) and not ctx.is_shutting_down,
         order_rules.prepare_service,
+    ),
+    _service(
+        "finish-shutdown",
+        "A shutdown that the agent did not request has not ended in time. Stop the service cleanly, so that it can be started again.",
+        stuck_shutdown.must_stop,
+        command_builders.stop(stuck_shutdown.CAUSE, immediate=True),
+    ),
+    _service(
+        "fence-stopping",
+        "Such a shutdown cannot be finished, or a clean stop could expose commits that wait for a standby. Kill the service.",
+        stuck_shutdown.must_kill,
+        lambda ctx: command_builders.fence(stuck_shutdown.CAUSE, releases_lease=safeguards.fails_over_on_crash(ctx))(ctx),
     ),
     _service(
         "fence-failed-promotion",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import cast
 
-from agent.decision import suspension
+from agent.decision import stuck_shutdown, suspension
 from agent.decision.command import StopService
 from agent.decision.context import Context
 from agent.decision.election.candidate import is_behind_acknowledged, knows_the_timeline
@@ -301,6 +301,7 @@ def inability_cause(ctx: Context) -> str:
 def fails_over_on_crash(ctx: Context) -> bool:
     """Return whether a crash leads to a failover, as opposed to a restart in place."""
     prefers_a_restart = would_leave_the_site(ctx) or has_only_unfit_candidates(ctx)
+    prefers_a_restart = prefers_a_restart or stuck_shutdown.prefers_a_restart(ctx, completed_stop(ctx))
     return ctx.group.on_crash is OnCrash.FAILOVER and was_primary_in_epoch(ctx) and not prefers_a_restart
 
 
@@ -426,8 +427,11 @@ def min_promotion_time_s(ctx: Context) -> float:
 def is_restart_timeout_suspended(ctx: Context) -> bool:
     """Return whether the restart_timeout timer is suspended.
 
-    It is suspended while the leader has a pending fencing wait, and while its own lease has expired. Neither is its server's fault.
+    It is suspended while the leader has a pending fencing wait, and while its own lease has expired. Neither is its server's fault. It
+    does not begin during a shutdown of the primary.
     """
+    if stuck_shutdown.delays_restart_timeout(ctx):
+        return True
     return ctx.held_lease is not None and (bool(ctx.held_lease.record.debts) or _keeps_an_expired_lease(ctx))
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from math import ceil
 
+from agent.decision import stuck_shutdown
 from agent.decision.command import FenceRemotely, FenceService, StopService
 from agent.decision.conditions import (
     FOLLOW_RETRY_S,
@@ -166,6 +167,7 @@ def _service_limits(ctx: Context) -> list[TimeLimit]:
     return [
         (None if last_follow is None else last_follow.ended_at, FOLLOW_RETRY_S),
         (None if last_fence is None else last_fence.ended_at, PROMOTION_WAIT_S),
+        (memory.stopping_since, stuck_shutdown.GRACE_S),
         (memory.not_streaming_since, NOT_STREAMING_GRACE_S),
         (ctx.view.shutdown_since, CANDIDATE_WAIT_S),
         (ctx.view.shutdown_since, SYNC_SET_WAIT_S),

@@ -284,7 +284,7 @@ class ServiceView:
     storage: Storage | None = None
     rebuild: RebuildProgress | None = None
     is_stopping: bool = False
-    """Whether a service in the state STARTING is in fact shutting down."""
+    """Whether it is shutting down. Its state is then STARTING, except for a Redis primary that is still waiting for its replicas."""
     is_copying: bool = False
     """Whether a Redis replica is waiting for or receiving a full synchronisation. It is not `receiving` until that is loaded."""
     committed_lsn: int | None = None

@@ -322,6 +322,8 @@ class MemberStatus:
     """The server's program has been replaced on disk since it started."""
     summary: str = ""
     """A few words that stand for `problem` in a table, if that has a line of its own."""
+    is_stopping: bool = False
+    """Its server is shutting down, and serves no new client."""
 
     @property
     def is_kept_read_only(self) -> bool:

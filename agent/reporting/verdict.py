@@ -18,7 +18,7 @@ from agent.decision.view import RefusalCause, ServiceState
 from agent.decision.wording import primary_name
 from agent.reporting.findings import merged, problem_lines, with_findings
 from agent.reporting.orders import advised_step, plan_status
-from agent.reporting.status import GroupStatus, Level, MemberStatus, SiteStatus, Step, Verdict, WritesStatus
+from agent.reporting.status import GroupStatus, Level, MemberStatus, Role, SiteStatus, Step, Verdict, WritesStatus
 from agent.toolkit.units import format_elapsed
 
 EXPLAIN = Step("To see why each member is not eligible", "quorate explain {group}")
@@ -199,7 +199,7 @@ def step_for(finding: Finding, group: GroupStatus, local_node: str) -> Step:
         return details
     if unreachable := _unreachable_advice(group):
         return Step(unreachable, START_AGENTS.command)
-    return _fix_error_step(group, local_node) or details
+    return _fix_error_step(group, local_node) or _end_wait_step(group) or details
 
 
 def _outage_verdict(group: GroupStatus, headline: str, cause: str, local_node: str) -> Verdict:
@@ -217,7 +217,7 @@ def _recommended_step(group: GroupStatus, local_node: str) -> Step:
     unreachable = _unreachable_advice(group)
     if step is START_AGENTS and not unreachable:
         step = EXPLAIN
-    if step is EXPLAIN and (fix := _fix_error_step(group, local_node)):
+    if step is EXPLAIN and (fix := _fix_error_step(group, local_node) or _end_wait_step(group)):
         return fix
     variables = {"group": group.name, "asked": local_node, "unreachable": unreachable}
     return Step(step.words.format_map(variables), step.command.format_map(variables))
@@ -229,6 +229,29 @@ def _fix_error_step(group: GroupStatus, local_node: str) -> Step | None:
     if member is None or member.state is not ServiceState.DOWN:
         return None
     return Step(f"Fix this error on {member.name}; quorate retries automatically. For the log there", "journalctl -u quorate-agent")
+
+
+def _end_wait_step(group: GroupStatus) -> Step | None:
+    """Return what ends the state of a database that runs and serves no new client, or None if there is no such member."""
+    if group.engine not in ("postgres", "redis"):
+        return None
+    members = (member for member in group.members if member.is_reachable and member.role is not Role.WITNESS and member.rebuild is None)
+    steps = (_end_wait_of(member, group) for member in sorted(members, key=lambda member: member.name != group.leader))
+    return next(filter(None, steps), None)
+
+
+def _end_wait_of(member: MemberStatus, group: GroupStatus) -> Step | None:
+    name = member.name
+    if member.is_stopping and group.epoch:
+        return Step(f"No action is needed yet. quorate finishes the shutdown on {name}, and starts the server again")
+    if member.is_stopping:
+        command = "pg_ctl stop --mode fast" if group.engine == "postgres" else "redis-cli SHUTDOWN ABORT"
+        return Step(f"The group has no lease, so quorate does not end the shutdown. To do that, run on {name}", command)
+    if member.state is ServiceState.UNKNOWN and member.last_error:
+        return Step(f"The agent on {name} cannot query its server. To test its access, run there", f"quorate config check --node {name}")
+    if member.state is ServiceState.STARTING and name != group.leader and group.writes is not None and group.writes.taken:
+        return Step(f"Wait while the server's log on {name} shows progress. Otherwise rebuild it", f"quorate reinit {group.name} {name}")
+    return None
 
 
 def _unreachable_advice(group: GroupStatus) -> str:

@@ -78,9 +78,11 @@ class Cluster(Scheduler):
         return next((host for host in self.members if host.database.state is ServiceState.PRIMARY), None)
 
     def is_healthy(self) -> bool:
-        """Return whether a primary holds the lease and serves clients, and all other members stream from it."""
+        """Return whether a primary holds the lease and serves new clients, and all other members stream from it."""
         leader = self.primary()
         if leader is None or not leader.serves_clients or leader.agent is None or leader.agent.runtime_state.held_lease is None:
+            return False
+        if any(host.database.is_stopping for host in self.members):  # it serves only its old clients
             return False
         if self.needs_operator and not self._is_coordinated(leader.agent):
             return False

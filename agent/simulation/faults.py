@@ -63,6 +63,14 @@ def continue_service(world: World, host: Host, _: FaultEvent) -> None:
     world.invariants.check_writers()
 
 
+def hold_up_shutdown(_: World, host: Host, __: FaultEvent) -> None:
+    """Send SIGTERM to a Postgres that a client never leaves, or to a Redis primary that waits for a replica. Healing does not end that."""
+    database = host.database
+    can_wait = host.spec.engine == "postgres" or (host.spec.engine == "redis" and database.state is ServiceState.PRIMARY)
+    if can_wait and host.is_member and database.is_running:
+        database.is_stopping = True
+
+
 def foreign_start(world: World, host: Host, _: FaultEvent) -> None:
     """Start the service outside the agent, as systemd, Docker or an operator might."""
     if host.is_member and host.is_up and (host.database.sealed or world.plan.has_kernel_layer):
@@ -477,6 +485,7 @@ INJECTORS: Mapping[str, Injector] = {
     for injector in (
         *(crash_service, crash_loop, freeze_service, continue_service, foreign_start),
         *(out_of_reach, stubborn, data_disk_full, outdate, damage_data),
+        hold_up_shutdown,
         *(kill_agent, kill_agent_for_long, kill_agent_at_step, freeze_agent),
         *(kill_watchdog, freeze_watchdog, freeze_agent_and_watchdog, deny_suspension),
         *(power_cycle, power_off, reboot),

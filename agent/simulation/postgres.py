@@ -170,6 +170,8 @@ class Database:
             return False, "it refuses connections"
         if self.is_stopped:
             return None
+        if self.is_stopping:
+            return False, "it is shutting down"
         return (True, "the server accepts writes") if self.state is ServiceState.PRIMARY else (False, "it is a standby")
 
     # ------------------------------------------------------------------ processes

@@ -80,7 +80,7 @@ class RedisServer(Database):
 
     @property
     def can_write_wal(self) -> bool:
-        return super(RedisServer, self).can_write_wal and self.host.scheduler.now_s >= self.paused_until_s
+        return super(RedisServer, self).can_write_wal and self.host.scheduler.now_s >= self.paused_until_s and not self.is_stopping
 
     @property
     def streamed_writes(self) -> list[int]:
@@ -314,8 +314,11 @@ class SimulatedRedisAdapter(SimulatedService):
         self._start_error = ""
         if state is ServiceState.HUNG:
             return ServiceView(state, is_busy=database.is_busy)
+        if database.is_stopping and state is not ServiceState.PRIMARY:
+            return ServiceView(ServiceState.STARTING, is_stopping=True)
         return ServiceView(
             state,
+            is_stopping=database.is_stopping,
             position=database.known_position,
             is_reloaded=database.is_reloaded,
             is_position_final=database.is_reloaded and database.known_position == database.final_position,

@@ -302,7 +302,7 @@ class SimulatedService:
     def _require_primary(self, leader: str) -> Database:
         host = self._cluster.hosts[leader]
         is_reachable = host.is_up and not host.is_frozen and self._cluster.network.are_linked(self._host.name, leader)
-        if not is_reachable or host.database.state is not ServiceState.PRIMARY or host.database.is_stopped:
+        if not is_reachable or host.database.state is not ServiceState.PRIMARY or host.database.is_stopped or host.database.is_stopping:
             raise ActionError(f"{leader} does not answer as a primary")
         return host.database
 

@@ -28,6 +28,7 @@ from tests.lab.engines.base import LabEngine
 from tests.lab.faults import disks, host_faults
 from tests.lab.faults.throttled_disks import ThrottledDisks
 from tests.lab.group_file import with_changes
+from tests.lab.measurement.polling_connection import now_ns
 from tests.lab.network import ROOT, Host, LabFailed, tail
 from tests.lab.scenario import GROUP, Busy
 from tests.lab.steps import Disk
@@ -58,6 +59,8 @@ class LabHost:
     frozen_units: set[str] = field(default_factory=set)
     dead_units: set[str] = field(default_factory=set)
     crashes: int = 0
+    smart_shutdowns_ns: list[int] = field(default_factory=list)
+    """When its Postgres got SIGTERM as the primary."""
     """How often its agent died at a configured crash point."""
     clock: host_faults.FakeWallClock | None = None
     """The wall clock that its agent sees, or None for the machine's real clock."""
@@ -176,6 +179,8 @@ class LabHost:
 
     def terminate_service(self) -> None:
         """Send SIGTERM to the service's main process, as an operator or systemd would."""
+        if self.server is not None and self.engine.leaders([self]):
+            self.smart_shutdowns_ns.append(now_ns())
         for pid in self.engine.processes(self)[:1]:
             os.kill(pid, signal.SIGTERM)
 

@@ -10,7 +10,7 @@ from typing import Any
 
 from tests.lab.group_file import API_PORT
 from tests.lab.lab import Lab
-from tests.lab.measurement.downtime import Comparison, Period, client_gaps, compare
+from tests.lab.measurement.downtime import Comparison, Period, client_gaps, compare, with_smart_shutdowns
 from tests.lab.measurement.measures import AcknowledgedRow
 from tests.lab.measurement.polling_connection import now_ns
 from tests.lab.scenario import GROUP, DowntimeDiffers
@@ -33,11 +33,12 @@ def read_downtimes(lab: Lab, start_ns: int, end_ns: int) -> Downtimes:
         ("uptime", _uptime(lab), [*ledger, AcknowledgedRow(0, end_ns, end_ns)], 0.0),
     )
     offset_s = time.time() - now_ns() / 1e9
+    signals_s = [at_ns / 1e9 for host in lab.members() for at_ns in host.smart_shutdowns_ns]
     downtimes: Downtimes = {}
     for name, outages, rows, omitted_below_s in sources:
         periods = [(from_s - offset_s, min(until_s - offset_s, rows[-1].at_ns / 1e9)) for from_s, until_s in outages or ()]
         watched = [(from_s, until_s) for from_s, until_s in periods if until_s > max(from_s, start_ns / 1e9)]
-        found = compare(list(client_gaps(rows, late, retry_s)), watched, lab.renew_s, omitted_below_s)
+        found = compare(with_smart_shutdowns(client_gaps(rows, late, retry_s), signals_s), watched, lab.renew_s, omitted_below_s)
         downtimes[name] = None if outages is None else [replace(each, start_s=round(each.start_s - start_ns / 1e9, 3)) for each in found]
     return downtimes
 

@@ -165,12 +165,25 @@ def plan(group: GroupSpec, record: LeaseRecord, service: ServiceView, missing_si
     return _plan_grow(group, record.holder, service, missing_since)
 
 
+def replaceable_stopping(group: GroupSpec, view: View, members: Collection[MemberView]) -> set[str]:
+    """Return the standbys whose servers are shutting down, if another standby can be the synchronous one.
+
+    Such a server may keep streaming, but cannot be promoted. Without a replacement it is kept, because it still protects the commits.
+    """
+    stopping = {member.name for member in members if member.is_stopping}
+    if not stopping:
+        return stopping
+    remaining = {member.name for member in members if member.state is ServiceState.STANDBY and not member.is_shutting_down}
+    others = tuple(replica for replica in view.service.replicas if replica.name in remaining)
+    return stopping if best_replica(group, view.node, replace(view.service, replicas=others)) is not None else set()
+
+
 def plan_without(
     leaving: Collection[str], group: GroupSpec, record: LeaseRecord, service: ServiceView, missing_since: Instant | None
 ) -> SyncPlan:
     """Return the next change to synchronous replication like `plan`, but treat the standbys in `leaving` as timed out.
 
-    Those are the standbys whose hosts are shutting down.
+    Those are the standbys whose hosts or servers are shutting down.
     """
     if not leaving:
         return plan(group, record, service, missing_since)

@@ -34,6 +34,7 @@ from agent.simulation.directed import (
     sites,
     stalls,
     strict,
+    stuck_shutdowns,
     suspensions,
 )
 from agent.simulation.directed.scenario import start_script
@@ -66,6 +67,7 @@ _MODULES = (
     strict,
     suspensions,
     old_commits,
+    stuck_shutdowns,
 )
 SCHEDULES = tuple(value for module in _MODULES for value in vars(module).values() if isinstance(value, DirectedSchedule))
 BY_NAME = {directed.name: directed for directed in SCHEDULES}

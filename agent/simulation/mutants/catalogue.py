@@ -38,6 +38,7 @@ from agent.simulation.mutants import (
     sites,
     stalls,
     strict,
+    stuck_shutdowns,
     suspensions,
 )
 from agent.simulation.mutants.mutant import Mutant
@@ -69,6 +70,7 @@ _MODULES = (
     strict,
     suspensions,
     old_commits,
+    stuck_shutdowns,
 )
 MUTANTS = tuple(value for module in _MODULES for value in vars(module).values() if isinstance(value, Mutant))
 BY_NAME = {mutant.name: mutant for mutant in MUTANTS}

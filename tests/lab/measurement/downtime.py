@@ -2,13 +2,14 @@
 
 The client does not measure an outage exactly. It proves an upper bound: from sending its last acknowledged write until the next
 acknowledgement. The lower bound omits the time in which it was not trying the primary, because it waited for a timeout or was not
-scheduled. A busy machine therefore widens the bounds, and the tolerance stays the same.
+scheduled. A busy machine therefore widens the bounds, and the tolerance stays the same. After a smart shutdown of the primary, the upper
+bound begins with the signal, because the client's open connection does not notice that new ones are refused.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import pairwise
 
 from tests.lab.measurement.measures import AcknowledgedRow
@@ -46,6 +47,16 @@ def client_gaps(ledger: Sequence[AcknowledgedRow], late: Sequence[tuple[int, int
             late_ns = sum(max(0, min(at_ns, after.at_ns) - max(at_ns - delay_ns, before.at_ns)) for delay_ns, at_ns in late)
             min_s = max(0.0, (after.sent_ns - before.at_ns - late_ns) / 1e9 - retry_s)
             yield Gap(before.at_ns / 1e9, after.at_ns / 1e9, min_s, (after.at_ns - before.sent_ns) / 1e9)
+
+
+def with_smart_shutdowns(gaps: Iterable[Gap], signals_s: Iterable[float]) -> list[Gap]:
+    """Extend the upper bound of the first gap after each signal back to that signal."""
+    extended = list(gaps)
+    for signal_s in signals_s:
+        if (index := next((index for index, gap in enumerate(extended) if gap.end_s > signal_s), None)) is not None:
+            gap = extended[index]
+            extended[index] = replace(gap, max_s=max(gap.max_s, gap.end_s - signal_s))
+    return extended
 
 
 def compare(gaps: Sequence[Gap], reported: Iterable[Period], renew_s: float, omitted_below_s: float = 0.0) -> Iterator[Comparison]:

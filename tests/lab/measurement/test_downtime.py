@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.lab.measurement.downtime import Period, client_gaps, compare
+from tests.lab.measurement.downtime import Period, client_gaps, compare, with_smart_shutdowns
 from tests.lab.measurement.measures import AcknowledgedRow
 
 pytestmark = pytest.mark.extended
@@ -25,3 +25,10 @@ def test_report_of_an_outage_of_12_s(reported: list[Period], late_s: int, agreem
     ledger = [AcknowledgedRow(1, 10 * SECOND, 10 * SECOND), AcknowledgedRow(2, 22 * SECOND, 22 * SECOND)]
     gaps = list(client_gaps(ledger, [(late_s * SECOND, 22 * SECOND)], 0.2))
     assert [each.agrees for each in compare(gaps, reported, 1.0)] == agreements
+
+
+@pytest.mark.parametrize(("reported_from_s", "agrees"), [(7.0, True), (3.0, False)])
+def test_outage_may_begin_with_a_smart_shutdown_that_an_open_connection_outlives(reported_from_s: float, agrees: bool) -> None:
+    ledger = [AcknowledgedRow(1, 10 * SECOND, 10 * SECOND), AcknowledgedRow(2, 11 * SECOND, 11 * SECOND)]
+    gaps = with_smart_shutdowns(client_gaps(ledger, [], 0.2), [7.0])
+    assert [each.agrees for each in compare(gaps, [(reported_from_s, 11.0)], 1.0)] == [agrees]

@@ -15,5 +15,3 @@ steps:
   - {after: whole, host: h2, shell: "eventually prints t psql -XAtc 'SELECT pg_is_in_recovery()'"}
 until: whole
 expect: {acknowledged_lost_max: 0, writable_overlap_s_max: 0, all_streaming: true, leader_changes: 0}
-downtime_differs:
-  longer: The client keeps writing on its open connection while new clients are refused.

@@ -2,6 +2,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
+
 from agent.decision.blocker import Blocker
 from agent.decision.view import EndpointView, ServiceState
 from agent.reporting.status import EXIT_CODES, GroupStatus, Level, Step, Verdict, WritesStatus, worst_of
@@ -103,3 +105,19 @@ def test_wrong_route_is_the_cause_and_has_its_own_step() -> None:
     group = replace(HEALTHY, findings=(route.as_fault("pg1"),))
     verdict = verdict_of(replace(group, members=tuple(replace(member, signposts=(route,)) for member in group.members)), "pg2")
     assert (verdict.level, verdict.why, verdict.step) == (Level.FAIR, "pg1: dns db does not send clients to pg1 (ns2 lags)", FIX_ROUTE)
+
+
+@pytest.mark.parametrize(
+    ("changes", "epoch", "command"),
+    [
+        ({"state": ServiceState.STARTING, "is_stopping": True}, 7, ""),
+        ({"state": ServiceState.STARTING, "is_stopping": True}, None, "pg_ctl stop --mode fast"),
+        ({"state": ServiceState.STARTING}, 7, "quorate reinit main pg2"),
+        ({"state": ServiceState.UNKNOWN, "last_error": "the login failed"}, 7, "quorate config check --node pg2"),
+    ],
+)
+@pytest.mark.parametrize("blockers", [(), (Blocker.NO_HEIR,)])
+def test_member_that_serves_no_new_client_has_the_step_that_ends_its_state(changes, epoch, command, blockers) -> None:
+    group = replace(with_problems(HEALTHY, pg2="it serves no client"), epoch=epoch, blockers=blockers, blocking=tuple(map(str, blockers)))
+    members = tuple(replace(member, **changes) if member.name == "pg2" else member for member in group.members)
+    assert verdict_of(replace(group, members=members), "pg1").step.command == command

@@ -115,6 +115,7 @@ class Lab:
         """The leader and the time at the start of the last fault that may require fencing."""
         self.healed_ns: int | None = None
         """When the last `heal` restored the network."""
+        self.has_storm = False
         self.script_failures: list[str] = []
         """A message for each script that failed."""
         self.phases: list[tuple[str, int]] = []
@@ -312,7 +313,7 @@ class Lab:
         addresses = {name: host.address for name, host in self.hosts.items()}
         keys = self.engine.config(self.members(), secrets)
         other_keys = {group.name: group.engine.config(group.members, secrets) for group in self.other_groups}
-        channels = self._start_pager() if self.scenario.webhook or self.scenario.expect.notified_after_s_max is not None else {}
+        channels = self._start_pager() if self.scenario.has_webhook else {}
         cloud = self._start_cloud()
         for name, host in self.hosts.items():
             paths = {"state": host.state_dir, "secrets": secrets, "backups": self.directory / BACKUPS_DIRECTORY}

@@ -84,6 +84,7 @@ class Outcome:
     coordinator_elections: int = 0
     failsafe_periods: int = 0
     notified_after_s: float | None = None
+    pages: int = 0
     other_groups: dict[str, GroupOutcome] = field(default_factory=dict)
     told_outage_s: float | None = None
     """The outage as the agents reported it while it lasted. It is measured only if an expectation uses it."""
@@ -261,6 +262,7 @@ def _fill_outcome(lab: Lab, outcome: Outcome, start_ns: int, first_step_ns: int,
         outcome.lost_by_phase = measures.lost_by_phase(ledger, frozenset(row.row_id for row in ledger) - {*lost}, lab.phases)
     outcome.overlap_after_heal_s = _overlap_after_heal_s(lab, samples)
     outcome.other_groups = {group.name: _read_other_group(lab, group, end_ns) for group in lab.other_groups}
+    outcome.pages = sum(notification.is_page for notification in lab.notifications())
     outcome.notified_after_s = measures.alerted_after_s(
         ledger, (notification.at_ns for notification in lab.notifications() if notification.is_outage)
     )
@@ -441,7 +443,7 @@ def _check_required_events(expect: Expect, outcome: Outcome) -> Iterator[str]:
         yield f"told_outage_s: {told_s}, and the client was without writes for {outcome.outage_s:g} s"
     if expect.critical_alerts is not None and set(expect.critical_alerts) != set(outcome.alerts):
         yield f"alerts: {outcome.alerts}, {list(expect.critical_alerts)} expected"
-    for figure in ("leader_changes", "all_streaming", "coordinator_elections", "failsafe_periods"):
+    for figure in ("leader_changes", "all_streaming", "coordinator_elections", "failsafe_periods", "pages"):
         value = getattr(outcome, figure)
         expected = getattr(expect, figure)
         if expected is not None and value != expected:

@@ -159,6 +159,7 @@ class Expect(StrictModel):
     coordinator_elections: int | None = None
     failsafe_periods: int | None = None
     notified_after_s_max: float | None = None
+    pages: int | None = None
     phases: dict[str, PhaseLimits] = Field(default_factory=dict)
     critical_alerts: tuple[str, ...] | None = None
     """All critical alerts that Prometheus fires between the first step and the end."""
@@ -276,9 +277,13 @@ class Scenario(StrictModel):
         return any(step.fault is Fault.CLOCK_STEP for step in self.steps)
 
     @property
+    def has_webhook(self) -> bool:
+        return self.webhook or self.expect.notified_after_s_max is not None or self.expect.pages is not None
+
+    @property
     def has_hogs(self) -> bool:
-        """Whether a step starts a hog, in which case each host needs its own CPU and memory cgroups."""
-        return any(step.fault in {Fault.MEMORY_HOG, Fault.CPU_HOG} for step in self.steps)
+        """Whether a step starts a hog or a storm, in which case each host needs its own CPU and memory cgroups."""
+        return any(step.fault in {Fault.MEMORY_HOG, Fault.CPU_HOG, Fault.STORM} for step in self.steps)
 
     @property
     def through(self) -> Literal["vip", "name", "leader"]:
@@ -395,6 +400,8 @@ def _validate_step(step: Step, scenario: Scenario) -> list[tuple[tuple[str, ...]
     problems = list(validate_step(step))
     if step.fault in {Fault.DNS_DOWN, Fault.DNS_UP} and not scenario.routing.dns:
         problems.append((("fault",), f"there is no dns in `group.{ROUTING_KEY}`"))
+    if step.fault is Fault.STORM and scenario.engine not in ("postgres", "redis"):
+        problems.append((("fault",), "expected the engine postgres or redis"))
     if step.fault is Fault.DISK_STALL and scenario.busy is None:
         problems.append((("fault",), "only the disks of a `busy` scenario can stall"))
     for key in ("site", "between"):

@@ -44,6 +44,7 @@ class Fault(StrEnum):
     LOSS = "loss"
     CPU_HOG = "cpu_hog"
     MEMORY_HOG = "memory_hog"
+    STORM = "storm"
     DISK_FULL = "disk_full"
     DISK_STALL = "disk_stall"
     CLOCK_STEP = "clock_step"
@@ -113,6 +114,7 @@ REQUIRED_KEYS: Mapping[Fault, tuple[str, ...]] = {
     Fault.ONE_WAY: ("from_", "to"),
     Fault.LOSS: ("host", "share"),
     Fault.MEMORY_HOG: ("host", "share"),
+    Fault.STORM: ("per_core",),
     Fault.DISK_FULL: ("host", "of"),
     Fault.DISK_STALL: ("host", "disks"),
     Fault.CLOCK_STEP: ("host", "by"),
@@ -198,7 +200,7 @@ class Step(StrictModel):
     watchdog: bool = False
     share: Share | None = None
     during: CrashPoint | None = None
-    per_core: Annotated[int, Field(ge=1, le=8)] | None = None
+    per_core: Annotated[int, Field(ge=1, le=300)] | None = None
     of: Literal[Disk.DATA, Disk.STATE] | None = None
     disks: Annotated[tuple[Disk, ...], Field(min_length=1)] | None = None
     by: ClockOffset | None = None

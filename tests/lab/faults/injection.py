@@ -8,6 +8,7 @@ import sys
 from collections.abc import Callable, Mapping
 
 from tests.lab.coordinators.server import Server
+from tests.lab.faults import storms
 from tests.lab.host import BACKEND, LabHost
 from tests.lab.lab import Lab
 from tests.lab.measurement.polling_connection import now_ns
@@ -113,6 +114,13 @@ def _cpu_hog(host: LabHost, step: Step) -> str:
 def _memory_hog(host: LabHost, step: Step) -> str:
     assert step.share is not None
     return host.faults.start_memory_hog(step.share)
+
+
+def _storm(lab: Lab, step: Step) -> str:
+    assert step.per_core is not None
+    storms.start(lab.client.host, lab.members(), lab.directory, step.per_core)
+    lab.has_storm = True
+    return f"a storm of {step.per_core} queries per core"
 
 
 def _disk_full(host: LabHost, step: Step) -> str:
@@ -279,6 +287,9 @@ def _dns_up(lab: Lab, _step: Step) -> str:
 def _heal(lab: Lab, _step: Step) -> str:
     lab.network.heal()
     lab.healed_ns = now_ns()
+    if lab.has_storm:
+        storms.stop(lab.client.host, lab.members())
+        lab.has_storm = False
     for host in lab.hosts.values():
         host.heal()
     lab.endpoints.resume()
@@ -304,6 +315,7 @@ _FAULTS: Mapping[Fault, Callable[[Lab, Step], str]] = {
     Fault.DISK_STALL: _on_each_host("disks stalled", _disk_stall),
     Fault.CLOCK_STEP: _on_each_host("wall clock moved", _clock_step),
     Fault.CONFIG_CHANGE: _on_each_host("configuration changed", _config_change),
+    Fault.STORM: _storm,
     Fault.HOST_DOWN: _host_down,
     Fault.HOST_UP: _host_up,
     Fault.SITE_DOWN: _site_down,

@@ -30,6 +30,8 @@ class Notification:
     notices: list[str]
     """The event and the stage of each notice."""
     subjects: list[str]
+    is_page: bool = False
+    """Whether it reports the beginning of any critical problem."""
 
 
 def read_notifications(file: Path) -> list[Notification]:
@@ -38,11 +40,11 @@ def read_notifications(file: Path) -> list[Notification]:
 
 
 def from_agent(body: dict[str, Any]) -> Notification:
-    is_outage = any(
-        notice["event"] in OUTAGE_EVENTS and (notice["stage"], notice["level"]) == ("began", "bad") for notice in body["notices"]
-    )
+    critical = {notice["event"] for notice in body["notices"] if (notice["stage"], notice["level"]) == ("began", "bad")}
+    is_outage = not critical.isdisjoint(OUTAGE_EVENTS)
     notices = [f"{notice['event']} {notice['stage']}" for notice in body["notices"]]
-    return Notification(now_ns(), body["node"], body["text"], is_outage, notices, [notice["subject"] for notice in body["notices"]])
+    subjects = [notice["subject"] for notice in body["notices"]]
+    return Notification(now_ns(), body["node"], body["text"], is_outage, notices, subjects, is_page=bool(critical))
 
 
 def from_alertmanager(body: dict[str, Any]) -> Notification:

@@ -2,6 +2,7 @@
 
 python -m tests.lab.measurement.redis_load steady ADDRESS...     # 2 MB a second on whichever member accepts writes, until it is killed
 python -m tests.lab.measurement.redis_load THOUSANDS ADDRESS     # that many thousand keys, as fast as the replicas can follow
+python -m tests.lab.measurement.redis_load storm N ADDRESS...    # N clients whose scripts take 10 ms and write, until it is killed
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ import os
 import random
 import socket
 import sys
+import threading
 import time
 from collections.abc import Iterable, Iterator, Sequence
 from io import BufferedRWPair
@@ -22,6 +24,10 @@ KEY_COUNT = 900_000
 STEADY_BATCH = 40
 STEADY_PAUSE_S = 0.02
 SET_COMMAND = b"*3\r\n$3\r\nSET\r\n$8\r\n%08d\r\n$1000\r\n%s\r\n"
+SLOW_SCRIPT = (
+    "local function now() local t = redis.call('TIME') return t[1] + t[2] / 1e6 end"
+    " local ends = now() + 0.01 redis.call('INCR', KEYS[1]) while now() < ends do end return redis.status_reply('OK')"
+)
 OK = b"+OK\r\n"
 
 
@@ -57,10 +63,24 @@ def write_steadily(addresses: Iterable[str]) -> None:
         time.sleep(0.05)
 
 
+def run_slow_scripts(addresses: Iterable[str]) -> None:
+    for address in itertools.cycle(addresses):
+        with contextlib.suppress(OSError), _connect(address, 60) as stream:
+            reply = OK
+            while reply == OK:
+                stream.write(f'EVAL "{SLOW_SCRIPT}" 1 storm\r\n'.encode())
+                stream.flush()
+                reply = stream.readline()
+        time.sleep(0.2)
+
+
 if __name__ == "__main__":
     if socket.gethostname() != os.environ.get("QUORATE_NODE"):
         sys.exit("this program runs only on a host of the lab")
     if sys.argv[1] == "steady":
         write_steadily(sys.argv[2:])
+    elif sys.argv[1] == "storm":
+        for _ in range(int(sys.argv[2])):
+            threading.Thread(target=run_slow_scripts, args=(sys.argv[3:],)).start()
     else:
         fill(sys.argv[2], int(sys.argv[1]))

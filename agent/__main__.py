@@ -9,7 +9,6 @@ from __future__ import annotations
 import gc
 import os
 import sys
-from contextlib import ExitStack
 
 if not __package__:
     sys.path.append(__file__.rpartition("/agent/")[0])
@@ -34,15 +33,14 @@ def main() -> int:
         from agent.monitoring.worker.main import work  # noqa: PLC0415 - after the fork, so that the supervisor stays small
 
         work(mode, int(descriptor), activity)
-    with ExitStack() as startup:
-        if argv[:1] == ["agent"]:
-            from agent.toolkit.system.priority import high_priority  # noqa: PLC0415 - see above
+    if argv[:1] == ["agent"]:
+        from agent.daemon.priority import keep_high_priority  # noqa: PLC0415 - see above
 
-            startup.enter_context(high_priority())  # before any slow import: on a restarted leader, the lease is running out
-            gc.disable()  # until everything is loaded: nearly all objects survive, and scanning them takes a tenth of the startup time
-        from agent.cli.main import run  # noqa: PLC0415 - see above
+        keep_high_priority()  # before any slow import: on a restarted leader, the lease is running out
+        gc.disable()  # until everything is loaded: nearly all objects survive, and scanning them takes a tenth of the startup time
+    from agent.cli.main import run  # noqa: PLC0415 - see above
 
-        return run(argv, on_started=startup.close)
+    return run(argv)
 
 
 if __name__ == "__main__":

@@ -11,7 +11,6 @@ import importlib
 import io
 import os
 import sys
-from collections.abc import Callable
 from typing import Annotated, Any
 
 import typer
@@ -24,14 +23,11 @@ from agent.toolkit.errors import QuorateError
 HELP_OPTIONS = ("-h", "--help")
 
 
-def run(argv: list[str], on_started: Callable[[], None] = lambda: None) -> int:
-    """Run a command line, given without the program name, and return its exit code. Never raises for a user error.
-
-    `quorate agent` calls `on_started` once everything is loaded and running.
-    """
+def run(argv: list[str]) -> int:
+    """Run a command line, given without the program name, and return its exit code. Never raises for a user error."""
     _accept_any_text()
     try:
-        code = _app(_commands_for(argv))(argv, prog_name="quorate", standalone_mode=False, obj=on_started)
+        code = _app(_commands_for(argv))(argv, prog_name="quorate", standalone_mode=False)
         sys.stdout.flush()
     except (KeyboardInterrupt, typer.Abort):
         return EXIT_INTERRUPTED

@@ -16,7 +16,7 @@ import os
 import signal
 import socket
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -72,17 +72,14 @@ RESTART_REQUIRED = 75
 """Returned by `App.run` if a reload needs a restart. It never becomes the exit code."""
 
 
-def run_agent(configuration_path: Path, node: str | None, on_started: Callable[[], None]) -> int:
-    """Run `quorate agent` and return its exit code. Raise QuorateError for a problem that the user has to fix.
-
-    `on_started` is called once everything is loaded and running.
-    """
+def run_agent(configuration_path: Path, node: str | None) -> int:
+    """Run `quorate agent` and return its exit code. Raise QuorateError for a problem that the user has to fix."""
     use_single_arena()
     clear_ambient()
     sys.setswitchinterval(THREAD_SWITCH_INTERVAL_S)
     configure_logging()
     with masked_output():
-        code = asyncio.run(App(configuration_path, node).run(on_started))
+        code = asyncio.run(App(configuration_path, node).run())
     if code == RESTART_REQUIRED:
         signal.signal(signal.SIGHUP, signal.SIG_IGN)  # another SIGHUP must not kill the new process before it installs its handler
         with inherited_by_children(ALL_CAPABILITIES):  # without root, only ambient capabilities survive an exec
@@ -103,7 +100,7 @@ class App:
         self._shutdown: Scope | None = None
         self._subsystems: Subsystems | None = None
 
-    async def run(self, on_started: Callable[[], None]) -> int:
+    async def run(self) -> int:
         """Start the agent, run until it is asked to stop, and return the exit code or `RESTART_REQUIRED`."""
         loop = asyncio.get_running_loop()
         for signum in (signal.SIGTERM, signal.SIGINT):
@@ -123,7 +120,6 @@ class App:
             await groups.start()
             self._subsystems = await self._build_subsystems(parts)
             await self._subsystems.start(fallback)
-            on_started()
             sd_notify.notify("READY=1")
             release_free_memory()
             groups.on_agent_started()

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 import agent
 from agent.coordination.health_report import UptimeQuery
 from agent.coordination.reading import LONG_AGO_S
+from agent.daemon.priority import competes_with
 from agent.decision.context import UNREACHABLE_AFTER_PERIODS
 from agent.decision.election.quorum import is_fresh
 from agent.decision.operator.order_advice import Advice, advice
@@ -88,6 +89,7 @@ class StatusService:
         gates = self.gates()
         age_s = self._response_age_s(now)
         is_disconnected = self._results.is_disconnected or self._traffic.is_disconnected
+        services = (loop.context.service for loop in parts.groups.values())
         document = StatusDocument(
             version=agent.__version__,
             node=parts.node,
@@ -107,6 +109,7 @@ class StatusService:
             backups=self._jobs.backups,
             traffic=self._traffic.status,
             silences=self._silences.active(),
+            competes_for_cpu=competes_with(pid for service in services if service is not None and (pid := service.main_pid())),
         )
         document = with_hosts(document, {name: node.address for name, node in parts.configuration.nodes.items()})
         return replace(document, check_verdicts=check_verdicts(document))

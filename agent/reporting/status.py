@@ -665,6 +665,8 @@ class StatusDocument:
     silences: tuple[SilenceStatus, ...] = ()
     preconditions: tuple[Finding, ...] = ()
     """The results of all preconditions that this node tests."""
+    competes_for_cpu: bool = False
+    """Whether the agent has no raised priority, although a local server runs in its control group."""
 
     @property
     def verdicts(self) -> tuple[Verdict, ...]:

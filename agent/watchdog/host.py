@@ -16,6 +16,7 @@ import time
 from typing import NamedTuple
 
 from agent.watchdog.deadline import Moment
+from agent.watchdog.niceness import raise_niceness
 
 MLOCK_FLAGS = 1 | 2 | 4  # current and future mappings, each page once it is touched, so that unused code stays on disk
 REAL_TIME_PRIORITY = 50
@@ -54,7 +55,7 @@ def time_namespace() -> int:
 
 
 def protect_process() -> Privileges:
-    """Try to lock the memory, get real-time priority and become exempt from the out-of-memory killer."""
+    """Try to lock the memory, get real-time priority or else a raised niceness, and become exempt from the out-of-memory killer."""
     return Privileges(_lock_memory(), _set_real_time_priority(), _avoid_oom_killer())
 
 
@@ -70,7 +71,8 @@ def _set_real_time_priority() -> str:
     try:
         os.sched_setscheduler(0, os.SCHED_RR, os.sched_param(REAL_TIME_PRIORITY))
     except OSError as error:
-        return str(error.strerror)
+        niceness = raise_niceness()
+        return f"{error.strerror}; it runs at nice {niceness} instead" if niceness < 0 else str(error.strerror)
     return "yes"
 
 

@@ -130,7 +130,7 @@ LAYERS = (
 )
 EDGES = {
     "agent.web": ("agent.daemon",),
-    "agent.daemon": ("agent.cli",),
+    "agent.daemon": ("agent.cli", "agent.__main__"),
     "agent.cli": ("agent.__main__",),
 }
 """Which packages may import each outermost package. The daemon imports the web server, and the command line imports the daemon."""

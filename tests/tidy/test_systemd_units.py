@@ -9,13 +9,16 @@ from pathlib import Path
 
 import pytest
 
-from agent.toolkit.system.priority import NICENESS
+from agent.watchdog.niceness import NICENESS
 
 UNITS_DIR = Path(__file__).parents[2] / "config" / "systemd"
 
 
 def settings(unit: str) -> list[str]:
     return [line for line in (UNITS_DIR / unit).read_text().splitlines() if line and not line.startswith(("#", "Description="))]
+
+
+PRIORITY = {f"Nice={NICENESS}", f"LimitNICE={NICENESS}"}
 
 
 @pytest.mark.parametrize("daemon", ["agent", "watchdog"])
@@ -29,11 +32,17 @@ def test_a_template_differs_from_its_plain_unit_only_in_the_node_name(daemon: st
     [
         (
             "agent",
-            {"KillMode=process", "OOMPolicy=continue", "OOMScoreAdjust=-900", f"LimitNICE={NICENESS}", "Environment=QUORATE_WATCHDOG=unit"},
+            {"KillMode=process", "OOMPolicy=continue", "OOMScoreAdjust=-900", *PRIORITY, "Environment=QUORATE_WATCHDOG=unit"},
         ),
         (
             "watchdog",
-            {"OOMScoreAdjust=-1000", "LimitMEMLOCK=infinity", "LimitRTPRIO=50", "AmbientCapabilities=CAP_NET_ADMIN CAP_SYS_PTRACE"},
+            {
+                "OOMScoreAdjust=-1000",
+                "LimitMEMLOCK=infinity",
+                "LimitRTPRIO=50",
+                *PRIORITY,
+                "AmbientCapabilities=CAP_NET_ADMIN CAP_SYS_PTRACE",
+            },
         ),
     ],
 )

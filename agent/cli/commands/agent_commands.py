@@ -17,7 +17,6 @@ app = typer.Typer()
 
 @app.command()
 def agent(
-    context: typer.Context,
     config: ConfigOption = DEFAULT_FILE,
     node: NodeOption = None,
     *,
@@ -39,7 +38,7 @@ def agent(
     if dry_run:
         typer.echo(f"the agent of {App(config, node).dry_run()} would start")
         return
-    raise typer.Exit(run_agent(config, node, context.obj))
+    raise typer.Exit(run_agent(config, node))
 
 
 @app.command(context_settings={"allow_extra_args": True, "ignore_unknown_options": True}, add_help_option=False)

@@ -113,10 +113,10 @@ def has_pending_start(unit: str) -> bool:
 def _show_properties(unit: str, properties: tuple[str, ...]) -> Mapping[str, str]:
     command = ("systemctl", "show", f"--property={','.join(properties)}", unit)
     try:
-        output = subprocess.run(command, capture_output=True, text=True, timeout=SYSTEMCTL_TIMEOUT_S, check=True).stdout
+        result = subprocess.run(command, capture_output=True, text=True, timeout=SYSTEMCTL_TIMEOUT_S, check=True, start_new_session=True)
     except (OSError, subprocess.SubprocessError):
         return {}
-    return dict(line.split("=", 1) for line in output.splitlines() if "=" in line)
+    return dict(line.split("=", 1) for line in result.stdout.splitlines() if "=" in line)
 
 
 async def kill_during(target: Target, stopping: Coroutine[Any, Any, object]) -> None:

@@ -158,6 +158,17 @@ def watchdog_privileges(context: Context) -> Iterator[Observation]:
 
 
 @_in_status(
+    consequence="a busy server can delay its lease renewals, and cause a failover",
+    remedy="Restart it with Nice=-20 and LimitNICE=-20 in its unit, or the ulimit nice=40 in its container (docs/operations.md#overload)",
+)
+def agent_priority(context: Context) -> Iterator[Observation]:
+    """An agent that shares its control group with a server has a [raised priority](operations.md#overload)."""
+    for document in _documents(context):
+        if document.competes_for_cpu:
+            yield failed(document.node, f"the agent on {document.node} competes with its server for the CPU", node=document.node)
+
+
+@_in_status(
     consequence="its primary keeps accepting writes if the agent and the watchdog die together",
     remedy="Give the agent CAP_NET_ADMIN, and the nodes numeric addresses (docs/safety.md#fencing)",
     topic="missing_fence",

@@ -30,7 +30,7 @@ async def run(program, *arguments):
     code = await run_to_end((f"{sys.argv[1]}/{program}", *arguments), os.environ, 60.0, output)
     assert code == 0, output.text
 
-async def start(_on_started):
+async def start():
     if "RESTARTED" not in os.environ:
         os.environ["RESTARTED"] = "yes"
         return app.RESTART_REQUIRED
@@ -49,7 +49,7 @@ class Started:
 before = capabilities_of("self")["CapAmb"]
 assert before or "RESTARTED" in os.environ, "no ambient capabilities: the test would prove nothing"
 app.App = Started
-app.run_agent(Path("/nowhere"), None, lambda: None)
+app.run_agent(Path("/nowhere"), None)
 """
 
 

@@ -13,7 +13,7 @@ from tests.unit.agent.cli.conftest import Run
 def test_agent_command_passes_config_path_and_node_name(quorate: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     received: list[tuple[Path, str | None]] = []
 
-    def run_agent(configuration_path: Path, node: str | None, _on_started: object) -> int:
+    def run_agent(configuration_path: Path, node: str | None) -> int:
         received.append((configuration_path, node))
         return 7
 

@@ -108,8 +108,16 @@ def test_risks_that_the_agents_report_are_found(quorate: Run, config: Path, fake
         groups=(replace(group, failover_possible=False, verdict=None, warnings=("a slot would be lost",)),),
         watchdog=WatchdogStatus(alive=True, real_time="permission denied"),
         jobs=JobsStatus(),
+        competes_for_cpu=True,
     )
-    assert reported() == {"agent_unreachable", "no_failover_candidate", "status_warning", "watchdog_privileges", "no_drill"}
+    assert reported() == {
+        "agent_unreachable",
+        "agent_priority",
+        "no_failover_candidate",
+        "status_warning",
+        "watchdog_privileges",
+        "no_drill",
+    }
 
 
 async def test_failing_backup_is_found_although_the_first_node_is_not_in_the_group(fake_agent: FakeAgent) -> None:

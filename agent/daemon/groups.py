@@ -17,11 +17,15 @@ from agent.configuration.model import Configuration, Group, RemoteFence
 from agent.configuration.routing import commands_of
 from agent.coordination.host_identity import describe_host
 from agent.coordination.two_sites import ActiveSiteCoordinator
+from agent.daemon.patient_probe import PatientProbe
 from agent.decision.command import Resource
+from agent.decision.election.quorum import is_fresh
 from agent.decision.event_kind import EventKind
 from agent.decision.group import FenceLayer, GroupSpec
+from agent.decision.view import MemberView
 from agent.engines.contract import LeaderProbe
 from agent.engines.parts import parts_of
+from agent.engines.rules import ENGINES
 from agent.group.commands.lease import shutdown_warning
 from agent.group.context import ExecutorContext
 from agent.group.context import RemoteFence as Means
@@ -77,6 +81,18 @@ def hooks_of(group: Group) -> tuple[HookSpec, ...]:
     """Return the group's hook commands, in the order of the configuration file."""
     hooks = [entry.hook for entry in group.follows_leader if entry.hook is not None]
     return tuple(HookSpec(role, command, hook.timeout) for hook in hooks for role, command in commands_of(hook))
+
+
+def _build_probe(parts: Parts, runtime_state: GroupRuntimeState) -> LeaderProbe:
+    """Return the engine's probe. That of a database is patient with an overloaded primary."""
+    group = runtime_state.group
+    new_probe = partial(parts_of(parts.configuration, group.name).probe, parts.configuration, group.name)
+
+    def report_of(node: str) -> MemberView | None:
+        member = None if runtime_state.reading is None else runtime_state.reading.members.get(node)
+        return member if is_fresh(member, runtime_state.group.renew_s, parts.clock.now()) else None
+
+    return PatientProbe(new_probe(), new_probe(), report_of, parts.clock) if ENGINES[group.engine].has_data else new_probe()
 
 
 def _with_lost_names(probe: LeaderProbe, parts: Parts, runtime_state: GroupRuntimeState) -> LeaderProbe:
@@ -177,7 +193,7 @@ class Groups:
         recorder = Recorder(self._decision_records, parts.clock)
         loop = GroupLoop(
             context,
-            _with_lost_names(engine.probe(parts.configuration, spec.name), parts, runtime_state),
+            _with_lost_names(_build_probe(parts, runtime_state), parts, runtime_state),
             LoopCallbacks(on_decision=(reporter.on_decision, recorder.on_decision), on_finished=(reporter.on_finished,)),
         )
         if is_member and group.remote_fence is not None:

@@ -82,7 +82,7 @@ _TABLE: tuple[tuple[Situation, Callable[[Context], bool]], ...] = (
     (Situation.FORCE_HELD, conditions.is_forced_takeover_suspended),
     (Situation.CALLED_UNUSABLE, lambda c: c.is_voted_out and c.lease_unchanged_s < c.group.terms.ttl_s / 2),
     (Situation.CRASHED, lambda c: _is_leader(c) and c.view.service.is_stopping),
-    (Situation.PROMOTING, lambda c: _is_leader(c) and c.state is not ServiceState.PRIMARY),
+    (Situation.PROMOTING, lambda c: _is_leader(c) and c.state is not ServiceState.PRIMARY and not c.view.service.is_overloaded),
     (Situation.PAUSED, lambda c: c.record is not None and c.record.paused),
     (Situation.WAITING, lambda c: c.sync_wait is not None),
     (Situation.FAILSAFE, conditions.is_in_failsafe_mode),

@@ -289,6 +289,8 @@ class ServiceView:
     """Whether a Redis replica is waiting for or receiving a full synchronisation. It is not `receiving` until that is loaded."""
     committed_lsn: int | None = None
     """On a primary, an LSN that includes every commit. Unlike `position`, it does not advance while the clients write nothing."""
+    is_overloaded: bool = False
+    """Whether a service in the state UNKNOWN is a primary that is still working, but too slowly for a poll. No rule reads it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -555,6 +557,8 @@ class MemberView:
     """The required position that came with `leader_wrote_to`."""
     reads_required: bool = False
     """Whether its agent obeys the required position (replication/required.py)."""
+    is_overloaded: bool = False
+    """As in ServiceView."""
 
 
 PUBLISHED_SERVICE_FIELDS = tuple(name for name in ServiceView.__slots__ if name in MemberView.__slots__)

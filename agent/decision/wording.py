@@ -34,5 +34,7 @@ def primary_name(engine: str) -> str:
 def state_text(engine: str, service: ServiceView | MemberView, node: str = "") -> str:
     """Return a text such as `PostgreSQL is down`, or `PostgreSQL on pg1 is down` if a node is given."""
     where = f" on {node}" if node else ""
+    if service.is_overloaded:
+        return f"{service_name(engine)}{where} is overloaded"
     text = "is shutting down" if service.is_stopping else _STATES_OF_ENGINE.get((engine, service.state), _STATES[service.state])
     return f"{service_name(engine)}{where} {text}"

@@ -1,7 +1,7 @@
 """Determines the roles in which a node's service can be used now, for /groups/{group}/leader, replica and sync. No I/O is done.
 
 Load balancers route clients by it, so only a recent observation counts. `leader` requires both a service that accepts writes and a valid
-lease.
+lease. An overloaded primary keeps that role, because its clients have no other.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ def usable_roles(view: View, now: Instant) -> UsableRoles:
     record = view.lease.record
     if service.polled_at is None or observer_elapsed_s(service.polled_at, now) > FRESH_PERIODS * view.group.renew_s:
         return _no_role("the service has not been checked recently")
-    if service.state is ServiceState.PRIMARY:
+    if service.state is ServiceState.PRIMARY or service.is_overloaded:
         if not lease_remaining_s(view, now):
             return _no_role("the service accepts writes, but this node has no valid lease")
         return UsableRoles(

@@ -4,6 +4,7 @@
 its position. A server that has responded before and no longer does is HUNG; one that has never responded is STARTING. If the agent cannot
 see the status (wrong password, no free connection), it is UNKNOWN, which never triggers an action. A primary whose WAL disk hangs still
 responds, and is reported as unhealthy. A standby whose files cannot be read in time is UNKNOWN, so outdated files never permit a promotion.
+A server that is too busy to respond in time is UNKNOWN too, while it writes WAL or responds late (engines/overload.py).
 
 An answer on the persistent connection is no evidence that new clients are served. A server whose shutdown has begun is STARTING with
 `is_stopping`, and one whose postmaster answers no new connection is HUNG.
@@ -32,14 +33,16 @@ from agent.decision.lease import Position
 from agent.decision.replication.durability import is_bypassed
 from agent.decision.view import BLOCKED_COMMIT_S, RefusalCause, Replica, ServiceState, ServiceView
 from agent.engines.local_server import DiskPoll, DiskStalled, LocalServer, Processes
+from agent.engines.overload import SignsOfWork
 from agent.engines.postgres.early_commits import EarlyCommits
 from agent.engines.postgres.last_commit import LastCommit
 from agent.engines.postgres.new_connections import NewConnections
-from agent.engines.postgres.server_files import ServerFiles, find_postmaster, read_files
+from agent.engines.postgres.server_files import ServerFiles, find_postmaster, is_wal_written_between, read_files
 from agent.engines.postgres.streams import UNKNOWN, Streams
 from agent.toolkit.clock import Clock, SystemClock
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.text import size_text
+from agent.toolkit.threads import in_thread
 from agent.watchdog.evidence import require_no_hidden_postgres
 from agent.watchdog.process import is_runnable
 from agent.watchdog.process_access import NoProcessAccess
@@ -88,6 +91,9 @@ class PostgresReader:
         self._connection: Connection | None = None
         """A separate connection for the status, so that no action can block it."""
         self._new_connections = NewConnections(instance, self._clock)
+        self._spare_connection: Connection | None = None
+        """The connection on which an overloaded server has responded late. The next poll that needs one uses it."""
+        self._signs = SignsOfWork(self._clock)
         self._disk_space = DiskSpace((self._data_dir, self._data_dir / "pg_wal"))
         self.refusals = WriteRefusalDetector()
         self._early_commits = EarlyCommits()
@@ -172,6 +178,8 @@ class PostgresReader:
             return await self._unresponsive_view(process, Reason.TIMEOUT, f"Postgres did not respond within {timeout_s:g} s", timeout_s)
         files, disk_problem = await self._files_for(process, facts, timeout_s)
         self._responded_process = process
+        self._signs.note_response()
+        await self._close_spare_connection()
         view = self._view_of(facts, files, must_restart, disk_problem)
         self._last_response = replace(view, has_unprotected_commits=self._early_commits.observe(view, facts.ended_below_xid))
         if effective_sync is not None and effective_sync is self.effective_sync and is_bypassed(effective_sync[0], view):
@@ -323,7 +331,7 @@ class PostgresReader:
             raise _PostmasterGone
         has_responded = self._responded_process == process
         if has_responded and reason not in TRANSIENT_REASONS | INCONCLUSIVE_REASONS:
-            return ServiceView(ServiceState.HUNG, sentence=sentence, is_busy=await self._is_busy(timeout_s))
+            return await self._hung_or_overloaded_view(sentence, timeout_s)
         files = await self._read_files(timeout_s)
         if reason in INCONCLUSIVE_REASONS and not files.is_stopping:
             return ServiceView(ServiceState.UNKNOWN, sentence=sentence)
@@ -335,6 +343,38 @@ class PostgresReader:
             mismatch = f"Postgres listens on port {files.port}, but postgres.port is {self._instance.port}. Change one of them"
             return ServiceView(ServiceState.STARTING, sentence=mismatch, error=mismatch, is_stopping=files.is_stopping)
         return ServiceView(ServiceState.STARTING, sentence=sentence, is_stopping=files.is_stopping)
+
+    async def _hung_or_overloaded_view(self, sentence: str, timeout_s: float) -> ServiceView:
+        is_busy = await self._is_busy(timeout_s)
+        if is_busy:
+            self._signs.ask_patiently(self._responds)
+            now_s = self._clock.wall_s()
+            has_written = partial(in_thread, is_wal_written_between, self._data_dir, now_s - timeout_s, now_s + timeout_s)
+            with contextlib.suppress(DiskStalled):
+                if await self._disk.read(has_written, timeout_s):
+                    self._signs.note_progress()
+        return self._signs.view_after_timeout(sentence, is_busy=is_busy, was_primary=self._last_response.state is ServiceState.PRIMARY)
+
+    async def _responds(self, timeout_s: float) -> bool:
+        """Return whether the server responds on a new connection, and keep that. The response is discarded, because it may be outdated."""
+        async with contextlib.AsyncExitStack() as cleanup:
+            try:
+                async with asyncio.timeout(timeout_s):
+                    connection = await connect(target_of(self._instance), Progress(RunLog()))
+                    cleanup.push_async_callback(connection.close)
+                    await read_facts(connection, timeout_s)
+            except (ProbeFailed, TimeoutError):
+                return False
+            await self._close_spare_connection()
+            self._spare_connection = connection
+            cleanup.pop_all()
+        return True
+
+    async def _close_spare_connection(self) -> None:
+        spare = self._spare_connection
+        self._spare_connection = None
+        if spare is not None:
+            await spare.close()
 
     async def _is_busy(self, timeout_s: float) -> bool:
         with contextlib.suppress(DiskStalled):
@@ -427,7 +467,9 @@ class PostgresReader:
         A rejection is classified by its error code, so the language of the server's messages does not matter.
         """
         if self._connection is None or self._connection.closed:
-            self._connection = await connect(target_of(self._instance), Progress(RunLog()))
+            spare = self._spare_connection
+            self._spare_connection = None
+            self._connection = spare or await connect(target_of(self._instance), Progress(RunLog()))
             self._new_connections.note_login()
         return self._connection
 
@@ -444,6 +486,8 @@ class PostgresReader:
             return {}
 
     async def close(self) -> None:
+        await self._signs.close()
+        await self._close_spare_connection()
         await self._disk.close()
         await self._new_connections.close()
         await self._disconnect()

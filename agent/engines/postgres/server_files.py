@@ -138,3 +138,13 @@ def _restore_files(instance: PostgresInstance, postmaster: Process | None) -> Fi
         is_manual = was_started_by_agent(postmaster.pid, instance.node) is False
     files = (data_dir / RECOVERY_SIGNAL, data_dir / AUTO_CONF, instance.config_file or data_dir / "postgresql.conf")
     return signature_of(files) if is_manual else None
+
+
+def is_wal_written_between(data_dir: Path, from_wall_s: float, to_wall_s: float) -> bool:
+    """Return whether a WAL segment was last modified in this period. Blocks."""
+    with contextlib.suppress(OSError), os.scandir(data_dir / "pg_wal") as entries:
+        for entry in entries:
+            with contextlib.suppress(FileNotFoundError):  # a checkpoint has just recycled it
+                if entry.is_file() and from_wall_s <= entry.stat().st_mtime <= to_wall_s:
+                    return True
+    return False

@@ -4,7 +4,8 @@ A position is the group's timeline and the offset in the stream of its replicati
 (a server started without its history) is timeline 0, which is not part of the group's history. A server that loaded its append-only file
 has the position recorded for that file. /proc shows whether the server is running, and the server itself reports its role. The memory of a
 killed server is lost, so a stopped service has a position only after a clean shutdown. A replica whose files cannot be read in time is
-UNKNOWN, so outdated files never permit a promotion. A primary serves from memory, and stays one.
+UNKNOWN, so outdated files never permit a promotion. A primary serves from memory, and stays one. A server that is too busy to
+respond in time is UNKNOWN too, while it responds late (engines/overload.py).
 """
 
 from __future__ import annotations
@@ -30,6 +31,7 @@ from agent.decision.findings import Source, fault
 from agent.decision.lease import Position
 from agent.decision.view import Branch, Replica, ServiceState, ServiceView
 from agent.engines.local_server import DiskPoll, DiskStalled, LocalServer, Processes
+from agent.engines.overload import SignsOfWork
 from agent.engines.redis.aof_position import AofTracker
 from agent.engines.redis.eligibility import AclProbe, FullSyncTracker, write_refusal
 from agent.engines.redis.last_write import LastWrite
@@ -98,6 +100,8 @@ class RedisReader:
         self.start_error = ""
         """Why the server failed to start. It is cleared when the server responds."""
         self._is_refusing = False
+        self._was_primary = False
+        self._signs = SignsOfWork(self._clock)
         self._full_syncs = FullSyncTracker()
         self._last_write = LastWrite()
         self.server = LocalServer(
@@ -142,6 +146,8 @@ class RedisReader:
         except (ValueError, KeyError):
             return ServiceView(ServiceState.UNKNOWN, sentence="the server did not send a valid Redis response to INFO")
         self._responded_process = process
+        self._was_primary = facts.role is Role.MASTER
+        self._signs.note_response()
         self.start_error = ""
         sync_problem = self._full_syncs.observe(facts.link if _has_upstream(facts) else None, self._clock.now())
         if facts.is_loading and facts.role is Role.REPLICA:
@@ -200,9 +206,19 @@ class RedisReader:
             return ServiceView(ServiceState.UNKNOWN, sentence=sentence)
         is_busy_reply = isinstance(error, Refused) and error.code == "BUSY"  # only after busy-reply-threshold, and only in a script
         if is_busy_reply or (self._responded_process == process and reason not in TRANSIENT_REASONS):
-            advice = f"{sentence}. {SPARED.format(pid=process[0])}"
-            return ServiceView(ServiceState.HUNG, sentence=sentence, error=advice, is_busy=is_busy_reply or is_runnable(process[0]))
+            is_busy = is_busy_reply or is_runnable(process[0])
+            if is_busy and not is_busy_reply:
+                self._signs.ask_patiently(self._responds)
+            view = self._signs.view_after_timeout(sentence, is_busy=is_busy, was_primary=self._was_primary)
+            return replace(view, error=f"{sentence}. {SPARED.format(pid=process[0])}") if view.state is ServiceState.HUNG else view
         return ServiceView(ServiceState.STARTING, sentence=sentence, is_stopping=is_exiting(process[0]))
+
+    async def _responds(self, timeout_s: float) -> bool:
+        try:
+            await self.info(timeout_s)
+        except ProbeFailed:
+            return False
+        return True
 
     async def _timeline_of(self, facts: RedisFacts) -> HistoryEntry | None:
         if self._history_entry is None or self._history_entry.replication_id != facts.replication_id:
@@ -276,6 +292,7 @@ class RedisReader:
         return RedisFiles(Path(os.path.realpath(instance.data_dir)), has_seal, is_append_only)
 
     async def close(self) -> None:
+        await self._signs.close()
         await self._disk.close()
         await self._connection.close()
 

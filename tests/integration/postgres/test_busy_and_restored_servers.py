@@ -7,20 +7,24 @@ import contextlib
 import fcntl
 import os
 import signal
+import time
 
 import pytest
 
 from actions.postgres.lifecycle import Start
 from actions.postgres.process import find_leftovers
 from agent.decision.view import ServiceState
+from agent.engines.overload import RESPONSE_LIMIT_S
 from agent.engines.postgres.reader import PostgresReader
 from tests.polling import eventually_async
 from tests.servers.postgres import oldest_and_newest
 from tests.servers.postgres_member import instance_of, member, new_server
+from tests.unit.agent.node_harness import ShiftedClock
 
 pytestmark = pytest.mark.extended
 
 ENDLESS_QUERY = "SELECT count(*) FROM (SELECT generate_series(1, 1e12::bigint)) AS endless"
+ENDLESS_COMMITS = "DO $$ BEGIN LOOP INSERT INTO t SELECT count(*) FROM generate_series(1, 50000); COMMIT; END LOOP; END $$"
 
 
 async def wait_for_state(reader, state, timeout_s=60.0):
@@ -44,6 +48,35 @@ async def test_unresponsive_postgres_counts_as_busy_only_while_it_is_working():
             await eventually_async(lambda: is_busy(reader, expected=False))
             os.kill(worker, signal.SIGCONT)
             await eventually_async(lambda: is_busy(reader, expected=True))
+        finally:
+            server.kill()
+            await asyncio.gather(query, return_exceptions=True)
+            await reader.close()
+
+
+class RealWallClock(ShiftedClock):
+    def wall_s(self):
+        return time.time()
+
+
+async def test_primary_that_commits_is_not_hung_until_it_has_not_responded_for_too_long():
+    with new_server(oldest_and_newest()[0]) as server:
+        server.start()
+        server.psql("CREATE TABLE t (n bigint)")
+        clock = RealWallClock()
+        reader = PostgresReader(instance_of(server, "n1"), {}, clock)
+        await wait_for_state(reader, ServiceState.PRIMARY)
+        query = asyncio.ensure_future(asyncio.to_thread(server.psql, ENDLESS_COMMITS))
+        await eventually_async(lambda: server.psql("SELECT count(*) > 0 FROM t") == "t")
+        status_backend = reader.crash_indicator_pid()
+        try:
+            server.signal_postmaster(signal.SIGSTOP)
+            os.kill(status_backend, signal.SIGSTOP)
+            assert (await wait_for_state(reader, ServiceState.UNKNOWN, 0.2)).is_overloaded
+            clock.shift_s += RESPONSE_LIMIT_S
+            assert (await reader.read(0.2)).state is ServiceState.HUNG
+            server.signal_all(signal.SIGCONT)
+            await wait_for_state(reader, ServiceState.PRIMARY)
         finally:
             server.kill()
             await asyncio.gather(query, return_exceptions=True)

@@ -46,6 +46,7 @@ MEMBER = MemberView(
     downtime_s=2.5,
     leader_required=Position(2, 6),
     reads_required=True,
+    is_overloaded=True,
 )
 STORED = b"""
 {"beat":1,"incarnation":"life-1","state":"standby","position":{"timeline":2,"lsn":7},"history":[{"timeline":1,"switch_lsn":3}],
@@ -70,7 +71,8 @@ STORED = b"""
 "addresses":["192.0.2.11"],"reads_recent_history":true,"is_stopping":true,"is_copying":true,"successor":"pg2","downtime_s":2.5,
 "findings":[{"name":"warning","node":"","state":"failed",
 "severity":"critical","group":"","subject":"","sentence":"warning","consequence":"","remedy":"","since_wall_s":0.0,"member":"",
-"source":"server","is_pending":false}],"lease_expiry":"late","leader_required":{"timeline":2,"lsn":6},"reads_required":true}
+"source":"server","is_pending":false}],"lease_expiry":"late","leader_required":{"timeline":2,"lsn":6},"reads_required":true,
+"is_overloaded":true}
 """
 
 

@@ -30,6 +30,12 @@ def test_primary_with_an_expired_lease_does_not_serve_as_leader(late_s: float) -
     assert "no valid lease" in serves.sentence
 
 
+def test_overloaded_primary_serves_as_leader_only_with_a_lease() -> None:
+    view = replace(leading_view(), service=ServiceView(ServiceState.UNKNOWN, NOW, is_overloaded=True))
+    assert usable_roles(view, NOW).leader
+    assert not usable_roles(replace(view, held_lease=None), NOW).leader
+
+
 def test_primary_without_a_lease_does_not_serve_as_leader() -> None:
     assert not usable_roles(replace(leading_view(), held_lease=None), NOW).leader
 

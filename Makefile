@@ -63,12 +63,13 @@ lab: install  ## inject failures on three hosts and report medians; needs root (
 	@$(if $(SCENARIOS),true,$(VENV)/python -m tests.lab fences $(LAB_OPTIONS))
 	@$(if $(SCENARIOS),true,QUORATE_TIMED=1 $(VENV)/python -m pytest -q -m timed tests/integration)
 
-bench: install  ## benchmark the simulator, and quorate against other tools; needs root and two hours; updates the README and docs/measurements.md
-	@$(VENV)/python -m tests.install.needs Consul Redis Traefik nftables iproute2 Patroni repmgr keepalived
+bench: install  ## benchmark the simulator, and quorate against other tools; needs root and eight hours; updates the README and docs/measurements.md
+	@$(VENV)/python -m tests.install.needs Consul etcd Redis Traefik nftables iproute2 Patroni repmgr keepalived
 	@$(PYTEST) -q tests/bench
 	@$(VENV)/python -m tests.bench.simulator
 	@$(VENV)/python -m tests.bench run --publish $(ARGS)
 	@$(VENV)/python -m tests.bench.busy --publish
+	@$(VENV)/python -m tests.bench.trouble --publish
 	@$(VENV)/python -m tests.bench.resource_usage --peers
 
 check: install  ## run ruff, mypy and the checks of style, imports and generated text in tests/tidy, and print code statistics

@@ -61,8 +61,8 @@ def prepare(driver: BusyDriver, contender: Contender, fault: Fault) -> LabHost:
     primary = eventually(driver.healthy_primary, WAIT_LIMIT_S, "the group is healthy")
     if fault is Fault.HOST_DEAD_CONSUL_LEADER:
         driver.lab.make_coordinator_leader(primary.name)
-    elif driver.lab.observer.coordinator_leader == primary.name:
-        driver.lab.make_coordinator_leader(next(name for name in driver.lab.hosts if name != primary.name))
+    else:
+        driver.move_coordinator_leader_from(primary)
     driver.run_script(primary, "dirty 300")
     sleep(SETTLE_S + random.uniform(0, contender.settings.period_s))  # noqa: S311 (spread over the loop's phase)
     if driver.healthy_primary() is not primary:
@@ -77,12 +77,14 @@ def inject(driver: BusyDriver, fault: Fault, primary: LabHost) -> None:
         primary.crash()
     elif fault is Fault.DISK_HANGS:
         primary.stall_disks([Disk.DATA])
+    elif fault is Fault.CUT_FROM_MEMBERS:
+        driver.lab.network.partition([primary.name], driver.lab.hosts)
     else:
         driver.switch_over(primary)
 
 
 def run(driver: BusyDriver, contender: Contender, fault: Fault) -> Run:
-    """Inject one fault. A dead host or a hung disk returns after the writes have resumed, or after BOUND_S."""
+    """Inject one fault. A dead host, a hung disk or the network returns after the writes have resumed, or after BOUND_S."""
     lab = driver.lab
     primary = prepare(driver, contender, fault)
     samples_before = read_samples(driver)
@@ -96,13 +98,14 @@ def run(driver: BusyDriver, contender: Contender, fault: Fault) -> Run:
     is_protected = fault is Fault.STANDBY_AHEAD and wait_until(driver.has_synchronous_standby, MAX_REJOIN_S)
     standby_s = round((now_ns() - fault_ns) / 1e9, 1) if is_protected else None
     repaired_ns = fault_ns
-    if fault in {*DEAD_HOST_FAULTS, Fault.DISK_HANGS}:
+    if fault in {*DEAD_HOST_FAULTS, Fault.DISK_HANGS, Fault.CUT_FROM_MEMBERS}:
         sleep(SETTLE_S)
         repaired_ns = now_ns()
         if fault in DEAD_HOST_FAULTS:
             driver.boot(primary)
         else:
             primary.resume_disks()
+            lab.network.heal()
     has_rejoined = wait_until(driver.healthy_primary, MAX_REJOIN_S)
     rejoin_s = round((now_ns() - repaired_ns) / 1e9, 1) if has_rejoined else None
     sleep(SETTLE_S)

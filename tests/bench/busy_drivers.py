@@ -1,22 +1,25 @@
-"""The drivers of the benchmark with a busy database. Both tools get the same lab: hosts, disks, Consul servers, data, load and client."""
+"""The drivers of the benchmarks with a busy database. All contenders get the same lab: hosts, disks, data, load and client."""
 
 from __future__ import annotations
 
 import json
 import shlex
 from abc import ABC, abstractmethod
+from collections.abc import Mapping
 from pathlib import Path
 
 from tests.bench import floor, patroni
 from tests.bench.contenders import Contender, PatroniSettings, Product
+from tests.bench.services import REDIS
 from tests.bench.testbed import LEADER, as_postgres
 from tests.lab import busy
 from tests.lab.engines.postgres import BUSY_SETTINGS
+from tests.lab.engines.sentinel import start_redis
 from tests.lab.group_file import API_PORT
 from tests.lab.host import LabHost, disk_path
 from tests.lab.lab import Lab
 from tests.lab.network import LabFailed
-from tests.lab.scenario import Busy, CoordinatorSpec, Scenario, Script, Start
+from tests.lab.scenario import Busy, CoordinatorSpec, Scenario, Script, Start, Workload
 from tests.lab.steps import Disk
 from tests.plugins.left_out import require_part
 from tests.polling import WAIT_LIMIT_S, eventually
@@ -27,17 +30,23 @@ SELECT count(*), count(*) FILTER (WHERE sync_state IN ('sync', 'quorum')) > 0 FR
 WHERE state = 'streaming' AND replay_lsn IS NOT NULL
 """
 """A base backup streams too, but replays nothing."""
+THOUSAND_KEYS_PER_SCALE = 14
 
 
 class BusyDriver(ABC):
-    """Runs three members with synchronous replication under one tool. Close `lab` afterwards."""
+    """Runs three members under one tool. Close `lab` afterwards."""
 
-    def __init__(self, contender: Contender) -> None:
+    def __init__(self, contender: Contender, scale: int, *, has_webhook: bool) -> None:
+        self.contender = contender
+        self.scale = scale
         scenario = Scenario(
-            busy=Busy(),
+            engine=contender.service.engine,
+            busy=Busy(scale=scale),
+            webhook=has_webhook,
+            workload=Workload(wait_for=1) if contender.service is REDIS and contender.is_sync else Workload(),
             start=Start(leader=LEADER),
             coordinator=CoordinatorSpec(type=contender.coordinator),
-            group={"durability": "sync"},
+            group={"durability": "sync" if contender.is_sync else "async"},
             before=(Script(host=LEADER, shell=shlex.join(["start_with_release", contender.release])),) if contender.release else (),
         )
         self.lab = Lab(scenario, lambda _line: None)
@@ -55,9 +64,20 @@ class BusyDriver(ABC):
         """Request a switchover through the tool's API, and wait until the member that it chooses is the leader."""
 
     def healthy_primary(self) -> LabHost | None:
-        """Return the primary if there is exactly one, both standbys stream from it, and one of them is synchronous."""
+        """Return the primary if there is exactly one, both standbys stream from it, and one of them is synchronous if need be."""
         primary = self.lab.primary()
-        return primary if primary is not None and primary.psql(STANDBYS_SQL) == "2|t" else None
+        if primary is None or self.contender.service is REDIS:
+            return primary if self.lab.all_streaming() else None
+        return primary if primary.psql(STANDBYS_SQL) == ("2|t" if self.contender.is_sync else "2|f") else None
+
+    def move_coordinator_leader_from(self, primary: LabHost) -> None:
+        if self.lab.observer.coordinator_leader == primary.name:
+            self.lab.make_coordinator_leader(next(name for name in self.lab.hosts if name != primary.name))
+
+    def fill_redis(self) -> None:
+        """Give Redis as much data as Postgres has from its template."""
+        if self.contender.service is REDIS:
+            self.run_script(self.lab.hosts[LEADER], f"fill {self.scale * THOUSAND_KEYS_PER_SCALE}")
 
     def has_synchronous_standby(self) -> bool:
         primary = self.lab.primary()
@@ -74,6 +94,7 @@ class BusyQuorate(BusyDriver):
 
     def start(self) -> None:
         self.lab.start()
+        self.fill_redis()
 
     def boot(self, host: LabHost) -> None:
         host.boot()
@@ -101,12 +122,38 @@ class BusyFloor(BusyQuorate):
         floor.switch_over(self.lab, primary, self.run_script)
 
 
-class BusyPatroni(BusyDriver):
-    """Patroni with `synchronous_mode` and `use_pg_rewind`. It adopts the data directories that the lab has prepared."""
+class LoneServer(BusyDriver):
+    """One server without standbys, a coordinator or a tool. The client still tries the addresses of all three hosts."""
 
-    def __init__(self, contender: Contender, settings: PatroniSettings) -> None:
-        super().__init__(contender)
-        self._settings = settings
+    def start(self) -> None:
+        lab = self.lab
+        lab.make_hosts()
+        for host in lab.members():
+            host.prepare({})
+        busy.flush_data_disks(lab.members())
+        self.boot(lab.hosts[LEADER])
+        eventually(lab.primary, WAIT_LIMIT_S, "the server has started")
+        lab.start_client()
+        self.fill_redis()
+
+    def boot(self, host: LabHost) -> None:
+        if (server := host.server) is None:
+            start_redis(host)
+            return
+        (server.data_dir / "standby.signal").unlink(missing_ok=True)
+        chown_tree(disk_path(host.directory, Disk.DATA), 0, 0)  # `as_postgres` maps root
+        command = [str(server.bin_dir / "postgres"), "-D", str(server.data_dir), f"--config-file={server.config_file}"]
+        host.host.start_unit("postgres", [*as_postgres(), *command], host.directory / "postgres.log")
+
+    def switch_over(self, primary: LabHost) -> None:
+        raise LabFailed(f"{primary.name} has no standby")
+
+    def healthy_primary(self) -> LabHost | None:
+        return self.lab.primary()
+
+
+class BusyPatroni(BusyDriver):
+    """Patroni with `use_pg_rewind`. It adopts the data directories that the lab has prepared."""
 
     def start(self) -> None:
         lab = self.lab
@@ -135,8 +182,10 @@ class BusyPatroni(BusyDriver):
 
     def _configure(self, host: LabHost) -> None:
         server = host.server
+        settings = self.contender.settings
         assert server is not None
-        config = patroni.configuration(host.name, host.address, self._settings, server.data_dir, server.bin_dir, is_sync=True)
+        assert isinstance(settings, PatroniSettings)
+        config = patroni.configuration(host.name, host.address, settings, server.data_dir, server.bin_dir, is_sync=self.contender.is_sync)
         config["bootstrap"]["dcs"]["postgresql"] = {"use_pg_rewind": True, "parameters": BUSY_SETTINGS}
         config["postgresql"] |= {"config_dir": str(server.config_dir), "pgpass": str(host.directory / "pgpass")}
         _config_file(host).write_text(json.dumps(config), encoding="utf-8")
@@ -153,7 +202,13 @@ def _config_file(host: LabHost) -> Path:
     return host.directory / "patroni.yaml"
 
 
-def create_driver(contender: Contender) -> BusyDriver:
-    if contender.product is Product.FLOOR:
-        return BusyFloor(contender)
-    return BusyPatroni(contender, contender.settings) if isinstance(contender.settings, PatroniSettings) else BusyQuorate(contender)
+DRIVERS: Mapping[Product, type[BusyDriver]] = {
+    Product.QUORATE: BusyQuorate,
+    Product.PATRONI: BusyPatroni,
+    Product.FLOOR: BusyFloor,
+    Product.NONE: LoneServer,
+}
+
+
+def create_driver(contender: Contender, scale: int = Busy().scale, *, has_webhook: bool = False) -> BusyDriver:
+    return DRIVERS[contender.product](contender, scale, has_webhook=has_webhook)

@@ -24,6 +24,7 @@ class Product(enum.Enum):
     SENTINEL = "Sentinel"
     KEEPALIVED = "keepalived"
     FLOOR = "floor"
+    NONE = "none"
 
 
 @dataclass(frozen=True)
@@ -178,7 +179,7 @@ class Contender:
     @property
     def name(self) -> str:
         """The contender's name on the command line and in the stored results, such as `patroni-tuned-sync`."""
-        tool = f"quorate-{self.service.name}" if self.product is Product.QUORATE else self.product.value.lower()
+        tool = self.product.value.lower() + (f"-{self.service.name}" if self.product in {Product.QUORATE, Product.NONE} else "")
         strict = "strict" if isinstance(self.settings, PatroniSettings) and self.settings.is_strict else ""
         parts = (tool, self.category.replace(", ", "-"), strict, self.release, self.coordinator.replace("consul", ""))
         return "-".join(filter(None, parts))
@@ -239,6 +240,17 @@ SWITCHOVER_REFERENCES = (
     Contender(Product.PATRONI, POSTGRES, PatroniSettings(is_strict=True), is_tuned=False, is_sync=True),
 )
 """Further contenders with a busy database, of which only the switchover is measured."""
+TROUBLE_CONTENDERS = (
+    *(
+        Contender(Product.QUORATE, service, QuorateSettings(), is_tuned=False, is_sync=is_sync, coordinator=coordinator)
+        for service in (POSTGRES, REDIS)
+        for is_sync in (True, False)
+        for coordinator in ("consul", "etcd")
+    ),
+    *(CONTENDERS[name] for name in ("patroni-defaults-sync", "patroni-defaults")),
+    *(Contender(Product.NONE, service, QuorateSettings(), is_tuned=False) for service in (POSTGRES, REDIS)),
+)
+"""The contenders in trouble that passes by itself."""
 
 
 def contenders_of(service: Service) -> list[Contender]:

@@ -44,5 +44,8 @@ BUSY_FAULTS = {
     Fault.SWITCHOVER: "switchover",
 }
 """The faults of the comparison with a busy database, and their descriptions."""
-ALL_BUSY_FAULTS = BUSY_FAULTS | {Fault.STANDBY_AHEAD: "Postgres is killed while the asynchronous standby is ahead"}
+ALL_BUSY_FAULTS = BUSY_FAULTS | {
+    Fault.CUT_FROM_MEMBERS: "the primary is partitioned from the other members",
+    Fault.STANDBY_AHEAD: "Postgres is killed while the asynchronous standby is ahead",
+}
 """Including those that are run only on request."""

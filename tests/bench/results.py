@@ -10,6 +10,7 @@ import json
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import TypeVar
 
 from agent.toolkit.codec import dumps, loads, to_json
 from tests.bench.faults import Fault
@@ -17,6 +18,7 @@ from tests.bench.faults import Fault
 FILE = "runs.jsonl"
 PUBLISHED = Path(__file__).with_name("published.json")
 PUBLISHED_BUSY = Path(__file__).with_name("published_busy.json")
+PUBLISHED_TROUBLE = Path(__file__).with_name("published_trouble.json")
 MAX_REJOIN_S = 180.0
 MAX_BLIND_S = 1.0
 """A run whose sampler was late by more than this in total does not count."""
@@ -52,6 +54,34 @@ class Run:
 
 
 @dataclass(frozen=True)
+class TroubleRun:
+    """One situation of passing trouble under one contender."""
+
+    contender: str
+    situation: str
+    scale: int
+    downtime_s: float
+    """The sum of the client's gaps of a second or more."""
+    longest_s: float
+    after_coordinator_s: float | None
+    """From the coordinator's last return to the end of the client's last gap, or None if the coordinator had no outage."""
+    recovered: bool
+    """Whether the group was healthy and writable again within MAX_REJOIN_S."""
+    was_killed: bool
+    """Whether the server that was the primary has been killed or stopped."""
+    failovers: int
+    lost: int | None
+    pages: int | None
+    """The critical notifications, or None for a contender that sends none."""
+    overlap_s: float
+    blind_s: float
+    at: str
+
+
+R = TypeVar("R", Run, TroubleRun)
+
+
+@dataclass(frozen=True)
 class Machine:
     """The machine on which the runs were made."""
 
@@ -69,23 +99,33 @@ class Published:
     runs: tuple[Run, ...]
 
 
+@dataclass(frozen=True)
+class PublishedTrouble:
+    machine: Machine
+    runs: tuple[TroubleRun, ...]
+
+
 Cells = Mapping[tuple[str, Fault], Sequence[Run]]
 
 
-def append_run(directory: Path, run: Run) -> None:
+def append_run(directory: Path, run: Run | TroubleRun) -> None:
     directory.mkdir(parents=True, exist_ok=True)
     with (directory / FILE).open("ab") as file:
         file.write(dumps(run) + b"\n")
 
 
 def load_runs(directory: Path) -> list[Run]:
+    return load_runs_of(Run, directory)
+
+
+def load_runs_of(kind: type[R], directory: Path) -> list[R]:
     """Return all runs saved in this directory. An incomplete last line is ignored."""
     file = directory / FILE
     content = file.read_bytes() if file.exists() else b""
-    return [loads(Run, line) for line in content[: content.rfind(b"\n") + 1].splitlines()]
+    return [loads(kind, line) for line in content[: content.rfind(b"\n") + 1].splitlines()]
 
 
-def publish(results: Published, file: Path = PUBLISHED) -> None:
+def publish(results: Published | PublishedTrouble, file: Path = PUBLISHED) -> None:
     """Write the results as JSON, with one run on each line."""
     runs = ",\n".join(json.dumps(to_json(run)) for run in results.runs)
     file.write_text(f'{{"machine": {json.dumps(to_json(results.machine))}, "runs": [\n{runs}\n]}}\n', encoding="utf-8")

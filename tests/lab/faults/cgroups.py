@@ -97,6 +97,10 @@ class CpuCgroup:
         """Move the processes into this cgroup. Their future children inherit it."""
         _move_processes(self._group, processes)
 
+    def set_limit(self, cores: float | None) -> None:
+        """Limit the host's CPU time, or remove the limit if `cores` is None. The kernel's period is 100 ms."""
+        (self._group / "cpu.cfs_quota_us").write_text(str(-1 if cores is None else int(cores * 100_000)), encoding="ascii")
+
 
 def for_systemd(name: str) -> Path | None:
     """Create a version 2 cgroup in which a host's systemd can build its own tree. Return None if this machine does not permit one."""

@@ -73,6 +73,11 @@ class HostFaults:
         self._cpu = cgroups.CpuCgroup.for_host(self._host.name)
         self._move_into_cgroups()
 
+    def limit_cpu(self, cores: float | None) -> None:
+        if self._cpu is None:
+            raise LabFailed(f"{self._host.name} has no CPU cgroup")
+        self._cpu.set_limit(cores)
+
     def _move_into_cgroups(self) -> None:
         for group in (self._memory, self._cpu):
             if group is not None:

@@ -1,0 +1,238 @@
+"""Measures what trouble that passes by itself costs the clients of a busy database: under quorate, under Patroni, and without a tool.
+
+One lab goes through all the situations, and is healthy again before each. Every run is saved at once, so an interrupted benchmark resumes.
+Each option that selects something can be repeated. It needs root and an idle machine.
+"""
+
+from __future__ import annotations
+
+import argparse
+import datetime as dt
+import itertools
+import math
+import random
+import statistics
+import subprocess
+import sys
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from tests.bench import machine, parts, results, table
+from tests.bench.busy import SETTLE_S, SPARE_LABS, read_samples, wait_until
+from tests.bench.busy_drivers import BusyDriver, create_driver
+from tests.bench.contenders import TROUBLE_CONTENDERS, Contender, Product
+from tests.bench.results import MAX_REJOIN_S, TroubleRun
+from tests.bench.run import print_progress, sleep
+from tests.bench.situations import DEFAULT_SITUATIONS, KINDS, Situation, Stage
+from tests.install.parts import cache_bin
+from tests.lab.lab import Lab
+from tests.lab.measurement import measures
+from tests.lab.measurement.polling_connection import now_ns
+from tests.lab.network import LabFailed
+from tests.lab.priority import high_cpu_share
+from tests.lab.scenario import Busy
+from tests.polling import WAIT_LIMIT_S, eventually
+
+MIN_GAP_S = 1.0
+"""A shorter pause between two rows is a slow commit, not downtime."""
+AFTERMATH_S = 12.0
+"""How long a run goes on after the trouble. It covers Patroni's loop, and the delay of quorate's notifications."""
+
+Cells = Mapping[tuple[str, str], Sequence[TroubleRun]]
+
+
+def prepare(driver: BusyDriver, contender: Contender) -> Stage:
+    primary = eventually(driver.healthy_primary, WAIT_LIMIT_S, "the group is healthy")
+    driver.move_coordinator_leader_from(primary)
+    sleep(SETTLE_S + random.uniform(0, contender.settings.period_s))  # noqa: S311 (spread over the loop's phase)
+    if driver.healthy_primary() is not primary:
+        raise LabFailed("the group did not stay healthy until the trouble")
+    return Stage(driver.lab, contender, primary)
+
+
+def run(driver: BusyDriver, contender: Contender, situation: Situation) -> TroubleRun:
+    lab = driver.lab
+    stage = prepare(driver, contender)
+    pids = set(lab.engine.processes(stage.primary))
+    samples_before = read_samples(driver)
+    lost_before = lost_rows(lab) or frozenset()
+    began_ns = now_ns()
+    situation.run(stage)
+    sleep(AFTERMATH_S)
+    settled_ns = now_ns()
+    recovered = wait_until(lambda: lab.has_write_since(settled_ns) and driver.healthy_primary(), MAX_REJOIN_S)
+    end_ns = now_ns()
+    ledger = lab.client.ledger()
+    samples = read_samples(driver)
+    lost = lost_rows(lab)
+    pages = sum(sent.is_page and sent.at_ns > began_ns for sent in lab.notifications())
+    return TroubleRun(
+        contender=contender.name,
+        situation=situation.name,
+        scale=driver.scale,
+        downtime_s=round(sum(measures.gaps_s(ledger, began_ns, end_ns, MIN_GAP_S)), 2),
+        longest_s=round(measures.outage_s(ledger, began_ns, end_ns), 2),
+        after_coordinator_s=after_coordinator_s(lab, ledger, began_ns),
+        recovered=recovered,
+        was_killed=pids.isdisjoint(lab.engine.processes(stage.primary)),
+        failovers=count_failovers(samples, stage.primary.name, began_ns),
+        lost=None if lost is None else len(lost - lost_before),
+        pages=pages if contender.product is Product.QUORATE else None,
+        overlap_s=round(measures.overlap_s(samples) - measures.overlap_s(samples_before), 3),
+        blind_s=round(measures.blind_s(samples) - measures.blind_s(samples_before), 3),
+        at=dt.datetime.now(tz=dt.UTC).isoformat(timespec="seconds"),
+    )
+
+
+def lost_rows(lab: Lab) -> frozenset[int] | None:
+    ledger = lab.client.ledger()
+    primary = lab.primary()
+    present_ids = None if primary is None else lab.engine.read_row_ids(primary, WAIT_LIMIT_S)
+    return None if present_ids is None else frozenset(measures.lost_rows(ledger, present_ids))
+
+
+def count_failovers(samples: measures.Samples, primary: str, began_ns: int) -> int:
+    starts = sorted((span.first_sent_ns, name) for name, spans in samples.spans.items() for span in spans if span.first_sent_ns > began_ns)
+    return sum(before != after for before, after in itertools.pairwise([primary, *(name for _, name in starts)]))
+
+
+def after_coordinator_s(lab: Lab, ledger: Sequence[measures.AcknowledgedRow], began_ns: int) -> float | None:
+    returned_ns = max((at_ns for at_ns, is_up in lab.observer.coordinator_takes_writes if is_up and at_ns > began_ns), default=None)
+    if returned_ns is None:
+        return None
+    gaps = ((earlier.at_ns, later.at_ns) for earlier, later in itertools.pairwise(ledger))
+    resumed_ns = max((later for earlier, later in gaps if later - earlier >= MIN_GAP_S * 1e9), default=0)
+    return round(max(0, resumed_ns - returned_ns) / 1e9, 2)
+
+
+def run_lab(contender: Contender, situations: Sequence[Situation], scale: int, logs: Path) -> Iterator[TroubleRun]:
+    """Yield the result of each situation. The logs of the contender's last lab are kept."""
+    driver = create_driver(contender, scale, has_webhook=True)
+    with driver.lab:
+        try:
+            driver.start()
+            for host in driver.lab.members():
+                host.faults.create_cgroups()
+            for situation in situations:
+                yield run(driver, contender, situation)
+        except (LabFailed, AssertionError, OSError, subprocess.TimeoutExpired) as error:
+            print_progress(f"{contender.name} was not measured: {str(error)[:2000]}")
+        finally:
+            for host in driver.lab.hosts.values():
+                host.faults.thaw()
+            driver.lab.save_logs(logs)
+
+
+def load_cells(options: argparse.Namespace) -> Cells:
+    cells: dict[tuple[str, str], list[TroubleRun]] = {}
+    for entry in results.load_runs_of(TroubleRun, options.folder):
+        if entry.scale == options.scale and entry.blind_s <= results.MAX_BLIND_S:
+            cells.setdefault((entry.contender, entry.situation), []).append(entry)
+    return cells
+
+
+def missing_situations(contender: Contender, options: argparse.Namespace) -> list[Situation]:
+    """Return one entry for each run that is missing."""
+    cells = load_cells(options)
+    wanted = [situation for situation in options.situation if situation.applies_to(contender)]
+    return [entry for done in range(options.runs) for entry in wanted if len(cells.get((contender.name, entry.name), ())) <= done]
+
+
+def measure(contenders: Sequence[Contender], options: argparse.Namespace) -> None:
+    """Perform the missing runs. The contenders alternate, so that a temporary slowdown of the machine affects them equally."""
+    for _ in range(options.runs + SPARE_LABS):
+        for contender in contenders:
+            if missing := missing_situations(contender, options):
+                batch = missing if options.one_lab else list(dict.fromkeys(missing))
+                for result in run_lab(contender, batch, options.scale, options.folder / contender.name):
+                    results.append_run(options.folder, result)
+                    print_progress(str(result))
+
+
+def format_table(cells: Cells, contenders: Sequence[Contender], situations: Sequence[Situation]) -> str:
+    """Return a row for each cell. Times are medians with their range, and counts are totals, so that no bad run is hidden."""
+
+    def times(values: Sequence[float | None]) -> str:
+        if not (known := sorted(value for value in values if value is not None)):
+            return table.NOT_MEASURED
+        median, least, most = (table.format_seconds(value, 1) for value in (statistics.median(known), known[0], known[-1]))
+        return median if least == most else f"{median} ({least}-{most})"
+
+    def total(values: Sequence[int | None]) -> str:
+        return table.NOT_MEASURED if None in values else str(sum(filter(None, values)))
+
+    rows = [
+        [
+            *(situation.description, contender.name, str(len(runs))),
+            times([entry.downtime_s if entry.recovered else math.inf for entry in runs]),
+            times([entry.after_coordinator_s for entry in runs]),
+            *(total([getattr(entry, name) for entry in runs]) for name in ("was_killed", "failovers", "lost", "pages")),
+            f"{sum(entry.overlap_s for entry in runs):g}",
+        ]
+        for situation, contender in itertools.product(situations, contenders)
+        if (runs := cells.get((contender.name, situation.name)))
+    ]
+    figures = ["downtime in s", "after the coordinator, in s", "runs with a kill", "failovers", "lost rows", "pages", "split brain in s"]
+    return table.markdown(["situation", "contender", "runs", *figures], rows)
+
+
+def select_contenders(options: argparse.Namespace) -> list[Contender]:
+    """Replication does not apply without a tool, and only quorate runs on etcd."""
+
+    def is_selected(contender: Contender) -> bool:
+        values = {"tool": contender.product.value.lower(), "engine": contender.service.engine}
+        if contender.product is not Product.NONE:
+            values["durability"] = "sync" if contender.is_sync else "async"
+        if contender.product is Product.QUORATE:
+            values["coordinator"] = contender.coordinator
+        return all(value in (getattr(options, key) or [value]) for key, value in values.items())
+
+    selected = list(filter(is_selected, TROUBLE_CONTENDERS))
+    own = [contender for contender in selected if contender.product is Product.QUORATE]
+    return [*selected, *(replace(contender, release=commit) for commit in options.beside for contender in own)]
+
+
+def parse_arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="python -m tests.bench.trouble", description=__doc__)
+    parser.add_argument("--situation", action="append", type=Situation.parse, metavar="KIND:[TIMESx]SECONDS", help=", ".join(KINDS))
+    parser.add_argument("--tool", action="append", choices=("quorate", "patroni", "none"))
+    parser.add_argument("--engine", action="append", choices=("postgres", "redis"))
+    parser.add_argument("--durability", action="append", choices=("sync", "async"))
+    parser.add_argument("--coordinator", action="append", choices=("consul", "etcd"), help="quorate's; Patroni always has Consul")
+    parser.add_argument("--beside", metavar="COMMIT", action="append", default=[], help="also run this version of quorate")
+    parser.add_argument("--runs", type=int, default=3, help="runs per cell (default 3)")
+    parser.add_argument("--scale", type=int, default=Busy().scale, help="the size of the database, in units of 16 MB (default 64)")
+    parser.add_argument("--one-lab", action="store_true", help="perform all runs of a contender in one lab, which is quicker")
+    parser.add_argument("--folder", type=Path, default=cache_bin().parent / "bench-runs" / "trouble", help="where the runs are saved")
+    parser.add_argument("--publish", action="store_true", help="store the selected cells in the repository, if none lacks runs")
+    options = parser.parse_args()
+    options.situation = list(dict.fromkeys(options.situation or DEFAULT_SITUATIONS))
+    if options.runs < 1 or options.scale < 1:
+        parser.error("--runs and --scale must be at least 1")
+    if not any(entry.applies_to(contender) for entry in options.situation for contender in select_contenders(options)):
+        parser.error("these options select no cell")
+    return options
+
+
+def main() -> int:
+    options = parse_arguments()
+    contenders = select_contenders(options)
+    if parts.prepare(contenders, print_progress):
+        return 1
+    with high_cpu_share():
+        measure(contenders, options)
+    cells = load_cells(options)
+    sys.stdout.write(format_table(cells, contenders, options.situation))
+    if any(missing_situations(contender, options) for contender in contenders):
+        print_progress(f"some cells have fewer than {options.runs} runs")
+        return 1
+    if options.publish:
+        keys = ((contender.name, situation.name) for situation in options.situation for contender in contenders)
+        runs = tuple(entry for key in keys for entry in cells.get(key, ()))
+        results.publish(results.PublishedTrouble(machine.describe(), runs), results.PUBLISHED_TROUBLE)
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -75,12 +75,13 @@ class AclProbe:
 
 
 async def write_refusal(
-    execute: Callable[..., Awaitable[str]], facts: RedisFacts, timeout_s: float, *, was_refusing: bool
+    execute: Callable[..., Awaitable[str]], facts: RedisFacts, timeout_s: float, *, was_refusing: bool, info_s: float
 ) -> tuple[str, str]:
     """Return the cause (a RefusalCause value) and a message if a master rejects or blocks writes, and otherwise empty strings.
 
     The test is a write command that changes nothing, so Redis itself gives the answer. It is sent only if INFO shows a possible cause. The
-    only sign of a pause is that it blocks clients, such as the other nodes' probes.
+    only sign of a pause is that it blocks clients, such as the other nodes' probes. A timeout proves nothing if the server is so busy that
+    INFO was slow too; that took `info_s`.
     """
     if facts.role is Role.MASTER and facts.is_stopping:
         return RefusalCause.OTHER.value, "Redis is shutting down, and blocks writes while it waits for its replicas"
@@ -92,7 +93,7 @@ async def write_refusal(
             if isinstance(error, Refused) and error.code in REFUSALS:
                 cause, message = REFUSALS[error.code]
                 return cause.value, message
-            if error.failure.reason is Reason.TIMEOUT:
+            if error.failure.reason is Reason.TIMEOUT and info_s < WRITE_PROBE_TIMEOUT_S / 2:
                 return RefusalCause.OTHER.value, "Redis blocks writes. To end a CLIENT PAUSE, run `CLIENT UNPAUSE`"
     return "", ""
 

@@ -37,6 +37,7 @@ from agent.engines.redis.eligibility import AclProbe, FullSyncTracker, write_ref
 from agent.engines.redis.last_write import LastWrite
 from agent.toolkit.clients.redis_client import load_redis
 from agent.toolkit.clock import SystemClock
+from agent.toolkit.instant import observer_elapsed_s
 from agent.toolkit.resolver import UnresolvedName, is_address
 from agent.toolkit.threads import in_thread
 from agent.watchdog.process import is_runnable
@@ -139,12 +140,14 @@ class RedisReader:
         if process != self._responded_process:
             await self._poll_files(process, None, timeout_s)
         self.final_position = None
+        asked_at = self._clock.now()
         try:
             facts = parse_info(await self.info(timeout_s))
         except ProbeFailed as error:
             return self._unresponsive_view(process, error)
         except (ValueError, KeyError):
             return ServiceView(ServiceState.UNKNOWN, sentence="the server did not send a valid Redis response to INFO")
+        info_s = observer_elapsed_s(asked_at, self._clock.now())
         self._responded_process = process
         self._was_primary = facts.role is Role.MASTER
         self._signs.note_response()
@@ -169,7 +172,7 @@ class RedisReader:
         members = await members_at((replica.address for replica in facts.replicas), self._nodes)
         view = self._view_of(facts, files, members)
         unhealthy_reason = await self._acl_probe.denied_command(process, timeout_s) or sync_problem
-        cause, refusal = await write_refusal(self._connection.execute, facts, timeout_s, was_refusing=self._is_refusing)
+        cause, refusal = await write_refusal(self._connection.execute, facts, timeout_s, was_refusing=self._is_refusing, info_s=info_s)
         self._is_refusing = bool(refusal)
         view = replace(view, last_write_wall_s=self._last_received_wall_s(process, facts))
         return replace(view, unhealthy_reason=unhealthy_reason, write_refusal=refusal, refusal_cause=cause)

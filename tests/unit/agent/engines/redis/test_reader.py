@@ -17,6 +17,7 @@ from agent.decision.lease import Position
 from agent.decision.view import Branch, ServiceState
 from agent.engines import local_server
 from agent.engines.local_server import Processes
+from agent.engines.overload import RESPONSE_LIMIT_S
 from agent.engines.redis import reader as redis_reader
 from agent.engines.redis.aof_position import AofTracker
 from agent.engines.redis.reader import RedisReader
@@ -90,7 +91,7 @@ class FakeServer:
         return Processes(self.process_id and Process(*self.process_id), self.oldest_process_age_s)
 
     async def _info(self, timeout_s: float) -> str:
-        assert timeout_s == 1.0
+        assert timeout_s in (1.0, RESPONSE_LIMIT_S)
         if isinstance(self.reply, Exception):
             raise self.reply
         return self.reply
@@ -113,6 +114,23 @@ class FakeServer:
 )
 async def test_only_a_master_whose_save_failed_is_checked_for_refusing_writes(answer: str, refuses: str) -> None:
     assert (await FakeServer(answer, known_history={"bb": HistoryEntry("bb", 3, 2, 90)}).reader.read(1.0)).refusal_cause == refuses
+
+
+@parametrize(("info_s", "cause"), [(0.0, "other"), (0.6, "")])
+async def test_write_that_times_out_counts_as_blocked_only_if_other_commands_are_quick(info_s: float, cause: str) -> None:
+    server = FakeServer(MASTER_INFO + "blocked_clients:1\n", known_history={"bb": HistoryEntry("bb", 3, 2, 90)})
+    clock = server.reader._clock = ShiftedClock()
+
+    async def info(_: float) -> str:
+        clock.shift_s += info_s
+        return server.reply
+
+    async def write(*_: object) -> str:
+        raise ProbeFailed(Reason.TIMEOUT, "it did not respond")
+
+    server.reader.info = info
+    server.reader._connection.execute = write
+    assert (await server.reader.read(1.0)).refusal_cause == cause
 
 
 async def test_master_that_dies_during_the_timeline_lookup_is_not_reported_as_primary() -> None:

@@ -75,10 +75,15 @@ def request_promises(ctx: Context) -> tuple[Command, ...]:
     The request also carries what cannot be written to the lease while renewals fail: the primary's WAL position, the required position,
     and the standbys for which commits have waited longer than sync_timeout.
     """
-    sync_wait = ctx.sync_wait
-    overdue_standbys = sync_wait.standbys if sync_wait is not None and holder_elapsed_s(sync_wait.until, ctx.now) >= 0 else ()
     wrote_to = ctx.view.service.position if ctx.state is ServiceState.PRIMARY else None
-    return (RequestPromises(conditions.current_epoch(ctx), wrote_to, overdue_standbys, records.required_by_leader(ctx)),)
+    return (RequestPromises(conditions.current_epoch(ctx), wrote_to, _overdue_standbys(ctx), records.required_by_leader(ctx)),)
+
+
+def _overdue_standbys(ctx: Context) -> tuple[str, ...]:
+    if suspension.is_waiting(ctx):
+        return suspension.standbys_out_of_reach(ctx)
+    sync_wait = ctx.sync_wait
+    return sync_wait.standbys if sync_wait is not None and holder_elapsed_s(sync_wait.until, ctx.now) >= 0 else ()
 
 
 def take_lease(ctx: Context, cause: str, votes: tuple[CountedVote, ...]) -> tuple[Command, ...]:

@@ -138,7 +138,7 @@ def _is_not_streaming(ctx: Context) -> bool:
 def _sync_missing_since(ctx: Context) -> Instant | None:
     """Return since when a synchronous standby has been unresponsive. The previous value is kept while the primary cannot be queried."""
     previous = ctx.memory.sync_missing_since
-    if ctx.held_lease is None:
+    if ctx.held_lease is None or suspension.is_overdue(ctx):  # no standby can respond to a suspended primary
         return None
     if ctx.state in UNRESPONSIVE_STATES:
         return previous

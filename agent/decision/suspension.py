@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from agent.decision.command import ContinueService, Resource, SuspendService
+from typing import cast
+
+from agent.decision.command import ContinueService, RequestPromises, Resource, SuspendService
 from agent.decision.context import Context
 from agent.decision.view import ServiceState
 from agent.toolkit.instant import has_passed, remaining_s
@@ -80,6 +82,17 @@ def has_heard_from_voters(ctx: Context) -> bool:
     bound = {name for name, requested_at in held_lease.promises if not has_passed(requested_at.after(ttl_s), ctx.now)}
     has_current_read = not ctx.is_coordinator_unreachable and not ctx.view.coordination.is_read_stale
     return bound >= {*held_lease.record.voters, *ctx.group.voters} or (has_current_read and ctx.has_seen_other_voters)
+
+
+def standbys_out_of_reach(ctx: Context) -> tuple[str, ...]:
+    """Return the standbys for which commits were waiting before the suspension, while the coordinator is still unreachable.
+
+    A voter that sees one of them has refused to acknowledge, so that it can take over. The suspension must not change that.
+    """
+    last_round = ctx.view.outcomes.get(RequestPromises.stored_as)
+    if last_round is None or last_round.ok or not ctx.is_coordinator_unreachable:
+        return ()
+    return cast("RequestPromises", last_round.command).awaited_standbys
 
 
 def is_site_still_active(ctx: Context) -> bool:

@@ -372,9 +372,9 @@ class GroupRuntimeState:
             self.apply_service_poll(self._suspended_service(), now)
 
     def note_continued(self, deadline: Instant, now: Instant) -> None:
-        """Record the end of a suspension. The time for which the service has not responded counts from now."""
+        """Record the end of a suspension. The time for which the service or its standbys have not responded counts from now."""
         self.fences = replace(self.fences, armed_deadline=deadline, watchdog_refusal="", is_suspended=False)
-        self.service = replace(self.service, since=now)
+        self.service = replace(self.service, since=now, replicas=())
         self.continued_at = now
 
     def note_outcome(self, command: Command, ok: bool, ended: Instant, sentence: str) -> None:

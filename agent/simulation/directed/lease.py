@@ -86,6 +86,7 @@ def maximum_clock_drift(scenario: Scenario) -> Script:
 @directed("slow-fence", plan=plan_with_timeouts(5.0, 3.0, 28.0))
 def slow_fence(scenario: Scenario) -> Script:
     """The leader's agent is dead, and the watchdog's fence takes nearly all of fence_budget."""
+    scenario.deny_suspension()
     return isolate_without_agent(scenario)
 
 
@@ -132,6 +133,7 @@ def leader_returns_during_takeover(scenario: Scenario) -> Script:
 
     Consul delays the takeover. The leader finds its lease unchanged, and reacquires it with the next epoch.
     """
+    scenario.deny_suspension()
     yield from scenario.wait_until_stable()
     holder, candidate, _ = scenario.hosts_by_role()
     scenario.isolate(holder)
@@ -309,6 +311,7 @@ def consul_is_restored_while_former_leader_restarts(scenario: Scenario) -> Scrip
 @directed("snapshot-restored-to-what-a-holder-saw-last", plan=default_plan())
 def replaced_leader_returns_after_restore(scenario: Scenario) -> Script:
     """Consul is restored to before a takeover, and the replaced leader reconnects later."""
+    scenario.deny_suspension()
     return restore_lease_of_absent_leader(8.0)(scenario)
 
 

@@ -187,6 +187,7 @@ def leader_dies_after_reacquiring_lease(scenario: Scenario) -> Script:
 
     Its synchronous standby has every write, and must take over.
     """
+    scenario.deny_suspension()
     yield from scenario.wait_until_stable()
     holder, candidate, third = scenario.hosts_by_role()
     scenario.at_step("PromoteService", "place_history", lambda host: host.power_off() if host is holder else None)

@@ -54,8 +54,8 @@ def pause_with_full_state_disk(scenario: Scenario) -> Script:
     holder, _, _ = scenario.hosts_by_role()
     holder.disk.is_full = True
     scenario.submit_request(IntentKind.PAUSE)
-    yield from scenario.wait_until(lambda: holder.database.state is not ServiceState.PRIMARY, 15.0)
-    if holder.database.state is not ServiceState.PRIMARY:
+    yield from scenario.wait_until(lambda: not holder.database.is_serving, 15.0)
+    if not holder.database.is_serving:
         scenario.world.fail("progress-after-heal", "a healthy leader was fenced because its state disk was full")
     holder.disk.is_full = False
     scenario.submit_request(IntentKind.RESUME)

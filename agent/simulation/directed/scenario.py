@@ -175,6 +175,11 @@ class Scenario:
         """Submit an operator's request for the current epoch."""
         faults.submit_request(self.world, kind, node)
 
+    def deny_suspension(self) -> None:
+        """Make every watchdog kill at the deadline, as one without the privilege does. Call it before the first wait."""
+        for host in self.world.members:
+            host.watchdog.can_suspend = False
+
     def keep_frozen(self, host: Host, duration_s: float) -> None:
         """Freeze the host's service (SIGSTOP) for `duration_s`, including any process that is started in its place."""
         end_s = self.world.now_s + duration_s

@@ -258,6 +258,7 @@ def redis_reloads_in_its_site(scenario: Scenario) -> Script:
 
     The leader's site is cut off briefly, and its append-only file has writes that the other site lacks.
     """
+    scenario.deny_suspension()
     yield from _power_off_local_standby(scenario)
     _cut_off(scenario, EAST)
     yield 12.0

@@ -17,9 +17,10 @@ def _with_kernel_fence(seed: int) -> Plan:
 
 def _expect_no_restart(scenario: Scenario, primary: Host, duration_s: float, message: str) -> Script:
     """Fail with `message` unless the primary's processes keep running for `duration_s`."""
-    generation = primary.database.generation
-    yield duration_s
-    scenario.expect(primary.database.generation == generation, "progress-after-heal", message)
+    database = primary.database
+    generation = database.generation
+    yield from scenario.wait_until(lambda: database.is_suspended, duration_s)
+    scenario.expect(database.generation == generation and not database.is_suspended, "progress-after-heal", message)
 
 
 @directed("data-disk-hangs", plan=default_plan(50.0))

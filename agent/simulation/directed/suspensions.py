@@ -114,8 +114,7 @@ def stall_outlasts_the_suspension(scenario: Scenario) -> Script:
 @directed("stall-without-a-suspension", plan=default_plan(40.0, durability=Durability.ASYNC))
 def stall_without_a_suspension(scenario: Scenario) -> Script:
     """In `async`, the hosts lose each other for a few seconds, and the leader's watchdog can only kill."""
-    for host in scenario.world.members:
-        host.watchdog.can_suspend = False
+    scenario.deny_suspension()
     yield from scenario.wait_until_stable()
     for host in scenario.world.voters:
         scenario.isolate(host)

@@ -20,6 +20,7 @@ from agent.simulation.mutants.lease import patch_takeover_wait
 from agent.simulation.mutants.mutant import mutant
 from agent.simulation.mutants.orders import always_returns
 from agent.simulation.mutants.patching import Patch, patch_all, patch_everywhere, patch_member
+from agent.simulation.mutants.suspensions import without_retraction
 from agent.simulation.redis import RedisServer, SimulatedRedisAdapter
 from agent.toolkit.instant import Instant
 
@@ -136,7 +137,7 @@ def redis_sync_elects_without_every_position() -> Patch:
 @mutant("redis-sync-trusts-a-forced-election", violates="no-acknowledged-loss", schedule="redis-confirmer-misses-the-takeover")
 def redis_sync_promotes_without_a_second_report() -> Patch:
     """In `sync`, the winner of a forced takeover is promoted although a replica may have followed the former primary again."""
-    return always_returns(confirmed_writes.must_report_again, value=False)
+    return patch_all(always_returns(confirmed_writes.must_report_again, value=False), without_retraction())
 
 
 @mutant("redis-sync-restarts-alone", violates="no-acknowledged-loss", schedule="redis-restarts-without-its-confirmer")

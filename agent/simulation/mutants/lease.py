@@ -7,7 +7,7 @@ from dataclasses import replace
 from agent.coordination.coordinator import Snapshot
 from agent.decision import lease, records, safeguards
 from agent.decision.context import Context
-from agent.decision.election import quorum
+from agent.decision.election import quorum, votes
 from agent.decision.lease import CountedVote, HeldLease, LeaseRecord, LeaseState, Terms
 from agent.decision.transaction import Entry, Operation, Transaction, Verb
 from agent.decision.view import View
@@ -238,7 +238,8 @@ def votes_of_unreachable_voters_count() -> Patch:
 @mutant("votes-from-a-gap", violates="quorate-action", schedule="vote-of-who-died-in-a-gap")
 def votes_from_before_reconnect_count() -> Patch:
     """A vote counts although its voter was last seen before this node could read from the coordinator again."""
-    return patch_everywhere(quorum.has_heartbeat_since, lambda _member, _since: True)
+    without_wait = patch_everywhere(votes.has_waited_for_the_leader, lambda _: True)
+    return patch_all(patch_everywhere(quorum.has_heartbeat_since, lambda _member, _since: True), without_wait)
 
 
 @mutant("one-vote-too-few", violates="quorate-action")

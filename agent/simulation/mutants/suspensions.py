@@ -14,6 +14,13 @@ from agent.watchdog import deadline
 PROGRESS = "progress-after-heal"
 
 
+def without_retraction() -> Patch:
+    async def do_nothing(_: ExecutorContext) -> None:
+        pass
+
+    return patch_everywhere(service_commands._retract_final_position, do_nothing)
+
+
 @mutant("late-primary-is-killed", violates=PROGRESS, schedule="all-hosts-are-cut-off")
 def late_primary_is_killed() -> Patch:
     """A primary is killed at its deadline although no other node could take over."""
@@ -116,11 +123,13 @@ def suspension_waits_for_a_stop() -> Patch:
 @mutant("final-position-is-not-retracted", violates="no-acknowledged-loss", schedule="redis-final-position-is-outdated")
 def final_position_is_not_retracted() -> Patch:
     """A replica follows a primary that has continued while its heartbeat still shows a final position."""
+    return without_retraction()
 
-    async def do_nothing(_: ExecutorContext) -> None:
-        pass
 
-    return patch_everywhere(service_commands._retract_final_position, do_nothing)
+@mutant("suspension-hides-a-lost-standby", violates=PROGRESS, schedule="standby-out-of-reach")
+def suspension_hides_a_lost_standby() -> Patch:
+    """A suspended primary gets the acknowledgement that was refused because it cannot reach its standby."""
+    return patch_everywhere(suspension.standbys_out_of_reach, lambda _: ())
 
 
 @mutant("voters-do-not-wait-after-a-stall", violates=PROGRESS, schedule="leader-returns-a-moment-later")

@@ -151,7 +151,8 @@ def _shut_down_alone(_: random.Random) -> list[RawStep]:
 
 def _stall(rng: random.Random) -> list[RawStep]:
     """All hosts lose each other, and in half of the cases the client too."""
-    return [{"fault": Fault.PARTITION, "a": ("h1", "h2", "h3"), "b": rng.choice((("h1", "h2", "h3"), "all"))}]
+    others = rng.choice((("h1", "h2", "h3"), "all"))
+    return [{"fault": Fault.PARTITION, "a": host, "b": others} for host in ("h1", "h2", "h3")]
 
 
 def _config_change(rng: random.Random) -> list[RawStep]:

@@ -248,7 +248,8 @@ def _end_wait_of(member: MemberStatus, group: GroupStatus) -> Step | None:
         command = "pg_ctl stop --mode fast" if group.engine == "postgres" else "redis-cli SHUTDOWN ABORT"
         return Step(f"The group has no lease, so quorate does not end the shutdown. To do that, run on {name}", command)
     if member.state is ServiceState.UNKNOWN and member.last_error:
-        return Step(f"The agent on {name} cannot query its server. To test its access, run there", f"quorate config check --node {name}")
+        words = f"The agent on {name} cannot query its server. Unless the load is the cause, test the agent's access there"
+        return Step(words, f"quorate config check --node {name}")
     if member.state is ServiceState.STARTING and name != group.leader and group.writes is not None and group.writes.taken:
         return Step(f"Wait while the server's log on {name} shows progress. Otherwise rebuild it", f"quorate reinit {group.name} {name}")
     return None

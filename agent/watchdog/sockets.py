@@ -128,19 +128,19 @@ def stop_listening(listener: Listener) -> None:
     """Refuse new connections, and end those that are not accepted yet.
 
     A TCP socket stays bound to its port. A Unix socket could not listen again after a shutdown, so its file is renamed instead.
+
+    The socket is left non-blocking for good. The server may already have seen it readable, and would wait in `accept` when it continues.
     """
     with _borrow(listener.pid, listener.descriptor) as borrowed:
+        os.set_blocking(borrowed.fileno(), False)
         if not listener.path:
             borrowed.shutdown(socket.SHUT_RDWR)
             return
         with contextlib.suppress(FileNotFoundError):
             os.rename(listener.path, listener.path + HIDDEN_SUFFIX)
-        was_blocking = os.get_blocking(borrowed.fileno())
-        os.set_blocking(borrowed.fileno(), False)
         with contextlib.suppress(BlockingIOError):
             for _ in range(MAX_QUEUED_CONNECTIONS):
                 borrowed.accept()[0].close()
-        os.set_blocking(borrowed.fileno(), was_blocking)
 
 
 def listen_again(listener: Listener) -> None:

@@ -148,9 +148,12 @@ def watchdog_running(context: Context) -> Iterator[Observation]:
             yield failed(document.node, f"the watchdog on {document.node} is not responding", node=document.node)
 
 
-@_in_status(consequence="it may fence late on an overloaded host", remedy="Run it with the shipped systemd unit (docs/safety.md#fencing)")
+@_in_status(
+    consequence="it may fence late on an overloaded host, or kill a primary instead of suspending it",
+    remedy="Run it with the shipped systemd unit (docs/safety.md#fencing)",
+)
 def watchdog_privileges(context: Context) -> Iterator[Observation]:
-    """Each watchdog has locked memory, real-time priority and protection from the OOM killer."""
+    """Each watchdog has locked memory, real-time priority and protection from the OOM killer, and can suspend a primary."""
     for document in _documents(context):
         protections = document.watchdog.protections if document.watchdog is not None and document.watchdog.alive else {}
         if missing := [f"{name} ({state})" for name, state in protections.items() if not state.startswith("yes")]:

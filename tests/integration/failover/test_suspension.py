@@ -6,6 +6,7 @@ import asyncio
 import os
 import signal
 import socket
+import sys
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -15,9 +16,11 @@ import pytest
 
 from agent.group.fences.watchdog_client import Armed, Rejected, WatchdogClient
 from agent.toolkit.clock import SystemClock
-from agent.watchdog.deadline import TargetKind
+from agent.watchdog.deadline import NANOSECONDS, Moment, TargetKind
+from agent.watchdog.guard import Guard
+from agent.watchdog.host import read_clocks
 from agent.watchdog.process import is_stopped, service_pids
-from agent.watchdog.protocol import MAX_FENCE_BUDGET_S
+from agent.watchdog.protocol import MAX_FENCE_BUDGET_S, AllowSuspension, Continue, Done, Register, SuspendNow
 from tests.features import require_socket_borrowing
 from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.servers.postgres import copy_new_cluster
@@ -176,6 +179,37 @@ async def test_open_transaction_is_rolled_back_without_a_crash_recovery(postgres
     assert postgres_server.psql("SELECT n FROM orders FOR UPDATE") == "1"
 
 
+STOPS_BEFORE_ACCEPT = """
+import contextlib, os, select, signal, socket
+listener = socket.create_server(("127.0.0.1", 0))
+print(listener.getsockname()[1], flush=True)
+select.select([listener], [], [])
+os.kill(os.getpid(), signal.SIGSTOP)
+with contextlib.suppress(BlockingIOError):
+    listener.accept()
+"""
+
+
+async def test_server_that_was_about_to_accept_does_not_wait_for_a_connection_that_is_gone(watchdog, tmp_path):
+    """The postmaster's sockets are blocking. On a busy host, it can be stopped between select and accept."""
+    directory = tmp_path / "data"
+    directory.mkdir()
+    process = await asyncio.create_subprocess_exec(sys.executable, "-c", STOPS_BEFORE_ACCEPT, cwd=directory, stdout=asyncio.subprocess.PIPE)
+    try:
+        server = Guarded(watchdog, directory, int(await process.stdout.readline()), Path(), b"")
+        await server.allow(TargetKind.FOLDER)
+        with server.connect(socket.AF_INET) as connection:
+            await eventually_async(lambda: asyncio.to_thread(is_stopped, process.pid), what="it stops itself")
+            await watchdog.suspend("g", 1, WAIT_LIMIT_S)
+            assert is_ended(connection)
+        await server.resume()
+        assert await asyncio.wait_for(process.wait(), WAIT_LIMIT_S) == 0
+    finally:
+        if process.returncode is None:
+            process.kill()
+            await process.wait()
+
+
 async def test_deadline_suspends_and_only_a_request_for_that_epoch_continues(redis, redis_server):
     await redis.allow(TargetKind.NOTED, lease_s=3.0)
     await eventually_async(lambda: asyncio.to_thread(lambda: not redis.socket_path.exists()), what="the deadline passes")
@@ -233,3 +267,27 @@ async def test_server_with_a_socket_that_cannot_be_closed_is_never_suspended(wat
         await server.allow(TargetKind.POSTGRES, lease_s=3.0)
     assert (rejection.value.refusal.reason, watchdog.suspension) == ("host", rejection.value.refusal.sentence)
     await server.wait_until_killed()
+
+
+def test_hardware_watchdog_is_fed_again_once_the_server_is_stopped(redis_server):
+    require_socket_borrowing()
+    guard = Guard(lambda _: None, NoStore())
+    directory = redis_server.directory
+    deadline = CLOCK.now().after(LONG_S)
+    guard.register(
+        Register(
+            "g", str(directory), directory.stat().st_uid, MAX_FENCE_BUDGET_S, (), TargetKind.NOTED, 1, deadline.boot_ns, deadline.raw_ns
+        )
+    )
+    guard.change_suspension(AllowSuspension("g", 1, LONG_S))
+    too_late = Moment(*(ns + int(2 * LONG_S * NANOSECONDS) for ns in read_clocks()))
+    assert guard.keepalive_objection(too_late, NANOSECONDS)
+    assert guard.change_suspension(SuspendNow("g", 1)) == Done()
+    assert guard.keepalive_objection(too_late, NANOSECONDS) == ""
+    assert guard.change_suspension(Continue("g", 1, deadline.boot_ns, deadline.raw_ns, "n")).epoch == 1
+    assert guard.keepalive_objection(too_late, NANOSECONDS)
+
+
+class NoStore:
+    def save_groups(self, groups):
+        pass

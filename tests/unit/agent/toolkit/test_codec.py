@@ -11,6 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from agent.decision.view import FenceView
 from agent.toolkit.codec import CodecError, dumps, from_json, loads, loads_strictly, to_json
 
 
@@ -204,3 +205,10 @@ def test_unknown_key_is_ignored_unless_the_reading_is_strict(key: str) -> None:
     with pytest.raises(CodecError) as error:
         loads_strictly(kind, text)
     assert str(error.value) == f"$.line[1].{key}: unknown key"
+
+
+def test_renamed_field_is_stored_under_its_old_name():
+    released = {"available": [], "suspended": True}
+    fences = from_json(FenceView, released)
+    assert (fences.paused, fences.is_suspended) == (True, False)
+    assert to_json(fences).items() >= released.items()

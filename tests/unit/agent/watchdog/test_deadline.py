@@ -195,6 +195,42 @@ def test_every_refusal_has_a_distinct_message() -> None:
     assert len({refusal.value for refusal in Refusal}) == len(Refusal.__members__)
 
 
+def suspendable(limit_s=30):
+    return rules.allow_suspension(armed(5), 1, limit_s * NANOSECONDS, at(1))
+
+
+def test_suspension_counts_from_when_the_watchdog_notices_the_deadline():
+    suspended = rules.expire(suspendable(), at(100))
+    assert (suspended.suspended_until, suspended.latched) == (at(130), False)
+    assert (rules.is_valid(suspended, at(100)), rules.must_hold(suspended, at(100))) == (False, False)
+    assert rules.suspend(suspended, 1, at(120)) == rules.expire(suspended, at(129)) == suspended
+    assert rules.expire(suspended, at(130)).latched
+
+
+def test_only_a_future_deadline_of_the_same_epoch_ends_a_suspension_within_its_limit():
+    suspended = rules.expire(suspendable(), at(5))
+    refusals = [
+        rules.hand_over(suspended, deadline_at(12), at(7), proven_not_writable=True),
+        rules.pause(suspended, 1, at(7)),
+        rules.disarm(suspended, at(7), proven_not_writable=True),
+        rules.end_suspension(suspended, deadline_at(12, epoch=2), at(7)),
+        rules.end_suspension(suspended, deadline_at(40), at(35)),
+        rules.end_suspension(rules.abandon_suspension(suspended), deadline_at(12), at(7)),
+        rules.end_suspension(suspended, deadline_at(6), at(7)),
+    ]
+    assert refusals == [Refusal.SUSPENDED] * 3 + [Refusal.NOT_SUSPENDED] * 3 + [Refusal.ALREADY_OVER]
+    continued = rules.end_suspension(suspended, deadline_at(12), at(7))
+    assert (rules.is_valid(continued, at(11)), rules.expire(continued, at(12)).suspended_until) == (True, at(42))
+
+
+def test_permission_to_suspend_ends_with_its_epoch():
+    next_epoch = try_arm(suspendable(), deadline_at(6, epoch=2), at(2), proven_not_writable=True)
+    assert rules.expire(next_epoch, at(6)).latched
+    assert rules.suspend(next_epoch, 2, at(3)) is Refusal.NO_SUSPENSION
+    assert rules.allow_suspension(armed(5), 2, NANOSECONDS, at(1)) is Refusal.NOT_ARMED
+    assert rules.allow_suspension(armed(5), 1, NANOSECONDS, at(5)) is Refusal.PASSED
+
+
 class DeadlineMachine(RuleBasedStateMachine):
     """Makes calls in any order, with drifting clocks. None may extend a passed deadline or carry one into another epoch."""
 

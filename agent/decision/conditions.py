@@ -573,7 +573,7 @@ def must_seal(ctx: Context) -> bool:
     Before a pause ends, this also applies to a service that the operator has stopped.
     """
     is_unsealed = (
-        ctx.is_fence_required(FenceLayer.SEAL) and ctx.has_valid_lease and not ctx.view.service.sealed and ctx.may_try(SealService)
+        ctx.is_fence_required(FenceLayer.SEAL) and ctx.has_valid_lease and not safeguards.is_sealed(ctx) and ctx.may_try(SealService)
     )
     return is_unsealed and not is_under_operator_control(ctx) and (ctx.state is ServiceState.PRIMARY or ctx.is_lease_paused)
 

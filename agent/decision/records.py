@@ -13,7 +13,15 @@ from agent.decision.group import Durability, FenceLayer
 from agent.decision.lease import MAX_FORCED_EPOCHS, RESERVED_LSN, Acknowledged, Debt, LeaseRecord, LeaseState, Position, Promotion
 from agent.decision.operator import handover_loss
 from agent.decision.replication import acknowledged, durability, required
-from agent.decision.safeguards import must_yield_to_votes, release_cause, reserved_timeline, resume_refusal, should_pause, switchover_target
+from agent.decision.safeguards import (
+    is_sealed,
+    must_yield_to_votes,
+    release_cause,
+    reserved_timeline,
+    resume_refusal,
+    should_pause,
+    switchover_target,
+)
 from agent.decision.view import IntentKind, ServiceState
 
 MAX_PROMOTIONS = 32
@@ -458,8 +466,8 @@ def _pause_flag(ctx: Context, record: LeaseRecord) -> bool:
         return record.paused or should_pause(ctx)
     if resume_refusal(ctx):
         return record.paused
-    is_sealed = ctx.view.service.sealed and not ctx.in_flight(UnsealService)
-    are_fences_armed = ctx.is_watchdog_armed and ctx.is_kernel_fence_armed and (is_sealed or not ctx.is_fence_required(FenceLayer.SEAL))
+    stays_sealed = is_sealed(ctx) and not ctx.in_flight(UnsealService)
+    are_fences_armed = ctx.is_watchdog_armed and ctx.is_kernel_fence_armed and (stays_sealed or not ctx.is_fence_required(FenceLayer.SEAL))
     return record.paused and not (
         are_fences_armed and ctx.is_before_deadline
     )  # renew first, or the deadline would have passed as soon as the pause ended

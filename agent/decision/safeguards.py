@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import cast
 
 from agent.decision import stuck_shutdown, suspension
-from agent.decision.command import StopService
+from agent.decision.command import SealService, StopService
 from agent.decision.context import Context
 from agent.decision.election.candidate import is_behind_acknowledged, knows_the_timeline
 from agent.decision.election.fitness import has_vip_link
@@ -141,6 +141,16 @@ def _is_resuming_as_paused_leader(ctx: Context) -> bool:
     """
     request = ctx.pause_intent
     return ctx.is_holder_by_record and request is not None and request.kind is IntentKind.RESUME
+
+
+def is_sealed(ctx: Context) -> bool:
+    """Return whether the service would start read-only. The poll of a server that is hung or shutting down does not show that."""
+    seal = ctx.view.outcomes.get(SealService.stored_as)
+    since = ctx.view.service.since
+    was_sealed_since = seal is not None and seal.ok and since is not None and observer_elapsed_s(since, seal.ended_at) >= 0
+    return ctx.view.service.sealed or (
+        was_sealed_since and ctx.state not in (ServiceState.PRIMARY, ServiceState.STANDBY, ServiceState.DOWN)
+    )
 
 
 def resume_refusal(ctx: Context) -> str:

@@ -206,7 +206,7 @@ def _describe_fences(host: Host) -> Iterator[str]:
     else:
         yield (
             f"watchdog armed for epoch {state.deadline.epoch}, "
-            f"{_describe_deadline(Instant(*state.deadline.at), host)}{' SUSPENDED' * state.paused}"
+            f"{_describe_deadline(Instant(*state.deadline.at), host)}{' PAUSED' * state.paused}"
         )
     if host.scheduler.plan.has_kernel_layer:
         yield f"port {host.port.read().state.value}"

@@ -49,3 +49,16 @@ def coordinator_stalls_before_disarming(scenario: Scenario) -> Script:
     yield from _partition_from_consul_for(scenario, holder, 8.0)
     if not holder.database.is_serving:
         scenario.world.fail("pause-disarms", "the primary was fenced although the voters could have extended its lease")
+
+
+@directed("resumed-with-a-hung-primary", plan=default_plan(45.0))
+def resumed_with_a_hung_primary(scenario: Scenario) -> Script:
+    """The primary stops responding during a pause, and the operator resumes the group."""
+    yield from scenario.wait_until_stable()
+    holder, _, _ = scenario.hosts_by_role()
+    scenario.submit_request(IntentKind.PAUSE)
+    yield from scenario.wait_until(lambda: not holder.database.sealed)
+    holder.database.is_frozen = True
+    yield 3.0
+    scenario.submit_request(IntentKind.RESUME)
+    yield from scenario.expect_other_primary(holder, "the pause did not end while the primary was unresponsive", within_s=15.0)

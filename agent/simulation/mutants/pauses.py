@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agent.decision import command_builders, conditions
+from agent.decision import command_builders, conditions, safeguards
 from agent.decision.command import Command
 from agent.decision.context import Context
 from agent.group.commands import lease as lease_writer
@@ -38,3 +38,9 @@ def no_failsafe_in_a_pause() -> Patch:
         return () if conditions.is_paused(ctx) else command_builders.request_promises(ctx)
 
     return replace_rule_commands("extend-in-failsafe", request_promises)
+
+
+@mutant("only-a-poll-shows-the-seal", violates="progress-after-heal", schedule="resumed-with-a-hung-primary")
+def only_a_poll_shows_the_seal() -> Patch:
+    """A resume waits for a server that does not respond to report that it is sealed."""
+    return patch_everywhere(safeguards.is_sealed, lambda ctx: ctx.view.service.sealed)

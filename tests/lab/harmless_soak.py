@@ -12,6 +12,8 @@ from tests.servers.postgres import PASSWORDS
 
 ROUND_S = 30
 MAX_STALL_S = 3.0
+MAX_GENERAL_STALL_S = 20.0
+"""A stall of all hosts may outlast the lease, because no other member can take over."""
 VIP = "192.0.2.100"
 CLIENT = {
     "dsn": f"host={VIP} user=quorate password={PASSWORDS['quorate']} dbname=postgres sslmode=verify-full sslrootcert=CA_FILE",
@@ -41,6 +43,14 @@ MAINTENANCE = (
 
 RawStep = dict[str, object]
 
+MEMBERS = ("h1", "h2", "h3")
+GENERAL_STALLS: tuple[tuple[RawStep, ...], ...] = (
+    ({"fault": "freeze_host", "host": MEMBERS},),
+    ({"fault": "loss", "host": MEMBERS, "share": "100%"},),
+    ({"fault": "partition", "a": "h1", "b": MEMBERS}, {"fault": "partition", "a": "h2", "b": MEMBERS}),
+)
+"""All hosts are paused, are cut off from everything, or lose each other."""
+
 
 def _heal_after(seconds: float) -> RawStep:
     return {"wait": f"{seconds:.1f}s", "fault": "heal"}
@@ -65,6 +75,15 @@ def _network_stall(rng: random.Random) -> list[RawStep]:
     return [step, _heal_after(rng.uniform(1, MAX_STALL_S))]
 
 
+def _general_stall(rng: random.Random) -> list[RawStep]:
+    first, *rest = rng.choice(GENERAL_STALLS)
+    return [first, *({"wait": "0s", **step} for step in rest), _heal_after(rng.uniform(MAX_STALL_S, MAX_GENERAL_STALL_S))]
+
+
+def _storm(rng: random.Random) -> list[RawStep]:
+    return [{"fault": "storm", "per_core": rng.choice((50, 100))}, _heal_after(rng.uniform(5, 20))]
+
+
 def _agent_restart(rng: random.Random) -> list[RawStep]:
     return [{"fault": "kill_agent", "host": rng.choice(HOSTS[:-1])}]
 
@@ -75,7 +94,8 @@ def _coordinator_restart(rng: random.Random) -> list[RawStep]:
 
 DISTURBANCES: tuple[Callable[[random.Random], list[RawStep]], ...] = (
     *(_maintenance,) * 3,
-    *(_cpu_hog, _disk_stall, _network_stall, _agent_restart, _coordinator_restart),
+    *(_cpu_hog, _disk_stall, _network_stall, _agent_restart, _coordinator_restart, _storm),
+    *(_general_stall,) * 2,
 )
 
 
@@ -89,7 +109,7 @@ def generate(duration_s: float, seed: int) -> Scenario:
     tree = {
         "busy": {},
         "backups": True,
-        "before": [{"host": host, "shell": SERVE_TLS + DECLARE_PATHS} for host in ("h1", "h2", "h3")],
+        "before": [{"host": host, "shell": SERVE_TLS + DECLARE_PATHS} for host in MEMBERS],
         "start": {"leader": "h1"},
         "group": {"durability": "sync", "follows_leader": {"vip": f"{VIP}/24", "dns": "bind"}, "client": CLIENT},
         "steps": steps,

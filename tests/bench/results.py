@@ -64,7 +64,7 @@ class TroubleRun:
     """The sum of the client's gaps of a second or more."""
     longest_s: float
     after_coordinator_s: float | None
-    """From the coordinator's last return to the end of the client's last gap, or None if the coordinator had no outage."""
+    """The longest time for which a gap went on after the coordinator had returned, or None if the coordinator had no outage."""
     recovered: bool
     """Whether the group was healthy and writable again within MAX_REJOIN_S."""
     was_killed: bool

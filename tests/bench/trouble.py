@@ -98,12 +98,12 @@ def count_failovers(samples: measures.Samples, primary: str, began_ns: int) -> i
 
 
 def after_coordinator_s(lab: Lab, ledger: Sequence[measures.AcknowledgedRow], began_ns: int) -> float | None:
-    returned_ns = max((at_ns for at_ns, is_up in lab.observer.coordinator_takes_writes if is_up and at_ns > began_ns), default=None)
-    if returned_ns is None:
-        return None
-    gaps = ((earlier.at_ns, later.at_ns) for earlier, later in itertools.pairwise(ledger))
-    resumed_ns = max((later for earlier, later in gaps if later - earlier >= MIN_GAP_S * 1e9), default=0)
-    return round(max(0, resumed_ns - returned_ns) / 1e9, 2)
+    """Return the longest time by which a gap went on after the coordinator had returned."""
+    changes = itertools.pairwise(lab.observer.coordinator_takes_writes)
+    returns = [up_ns for (_, was_up), (up_ns, is_up) in changes if is_up and not was_up and up_ns > began_ns]
+    gaps = [(start, end) for start, end in itertools.pairwise(row.at_ns for row in ledger) if end - start >= MIN_GAP_S * 1e9]
+    delays_ns = [end - up_ns for up_ns in returns for start, end in gaps if start < up_ns < end]
+    return round(max(delays_ns, default=0) / 1e9, 2) if returns else None
 
 
 def run_lab(contender: Contender, situations: Sequence[Situation], scale: int, logs: Path) -> Iterator[TroubleRun]:

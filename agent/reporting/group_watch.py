@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from agent.decision.election.quorum import is_fresh
@@ -11,6 +12,7 @@ from agent.decision.replication.durability import SyncWait
 from agent.decision.sites import view_for_display
 from agent.decision.view import ServiceState, View
 from agent.reporting.lag import LagWatch
+from agent.reporting.stall import Stall, is_stall, may_be_delayed, without_time_led
 from agent.reporting.write_availability import (
     WriteAvailability,
     WriteObservation,
@@ -42,23 +44,25 @@ class GroupWatch:
         self._is_formed = False
         """Whether the group has served clients. The time before that is not downtime."""
         self._sites: SiteWatch | None = None
+        self._last_observed: tuple[Instant, LeaseRecord] | None = None
+        self._stall: Stall | None = None
+        """A stall of this agent, until clients are known to be served again."""
 
     def observe(self, view: View, wait: SyncWait | None, now: Instant, wall_s: float) -> WriteAvailability:
         """Process a new view, and return the group's write availability."""
         record = view.lease.record
         view = view_for_display(view, now)
         if record is not None and record.state is LeaseState.HELD:
-            if self._leader not in (None, record.holder):
-                self.changed_wall_s = wall_s
-            self._leader = record.holder
-            leader = view.members.get(record.holder)
-            if leader is not None and is_fresh(leader, view.group.renew_s, now):  # a stale heartbeat has no reliable time for its position
-                self.lag.note(leader.position, leader.heartbeat_at)
+            self._note_leader(view, record, now, wall_s)
         observation = observe_writes(view, wait, now)
-        unknown_since = None
+        unknown_since = self._note_stall(view, now)
+        is_doubtful = self._stall is not None and may_be_delayed(self._stall, observation, view, now)
+        if self._stall is not None and is_doubtful:
+            at = observation.at.earlier(self._stall.began) if observation.accepts_writes else observation.at
+            observation = replace(observation, at=at, stopped_at=None)
         if (sites := self.sites_of(view)) is not None:
             sites.observe(view, now)
-            unknown_since = sites.track_wait(view, now)  # the other site may have served clients since then
+            unknown_since = sites.track_wait(view, now) or unknown_since  # the other site may have served clients since then
             if not observation.accepts_writes and sites.lost_s(view, now) is not None:  # a failed link looks the same
                 observation = WriteObservation(observation.node, now, f"site {view.group.active_site} is unreachable", accepts_writes=None)
         last_write_at = None
@@ -73,10 +77,42 @@ class GroupWatch:
             )
         self.writes = next_availability(self.writes, observation)
         self.service = next_availability(self.service, observe_service(view, observation, self.service, now))
+        if self._stall is not None:
+            self.service = without_time_led(self.service, self._stall, view, now)
+        down_since = None if is_doubtful else self._end_stall(self.service, view.node)
         self._is_formed = self._is_formed or self.service.last_write_at is not None or _has_had_a_primary(view, record, now)
         if self._is_formed and self.on_writes is not None:
-            self.on_writes(self.service, view.group.renew_s, is_paused=record is not None and record.paused, unknown_since=unknown_since)
+            known = replace(self.service, accepts_writes=None) if is_doubtful and self.service.accepts_writes else self.service
+            is_paused = record is not None and record.paused
+            self.on_writes(known, view.group.renew_s, is_paused=is_paused, unknown_since=unknown_since, down_since=down_since)
         return self.writes
+
+    def _note_leader(self, view: View, record: LeaseRecord, now: Instant, wall_s: float) -> None:
+        if self._leader not in (None, record.holder):
+            self.changed_wall_s = wall_s
+        self._leader = record.holder
+        leader = view.members.get(record.holder)
+        if leader is not None and is_fresh(leader, view.group.renew_s, now):  # a stale heartbeat has no reliable time for its position
+            self.lag.note(leader.position, leader.heartbeat_at)
+
+    def _note_stall(self, view: View, now: Instant) -> Instant | None:
+        """Return the time of the previous observation if clients were served then, and this agent has stalled since."""
+        previous = self._last_observed
+        self._last_observed = None if view.lease.record is None else (now, view.lease.record)
+        if previous is None or self.service is None or not self.service.accepts_writes:
+            return None
+        observed_at, record = previous
+        if not is_stall(observed_at, view.group.renew_s, now):
+            return None
+        self._stall = Stall(observed_at, now, record) if self._stall is None else replace(self._stall, ended=now)
+        return observed_at
+
+    def _end_stall(self, service: WriteAvailability, node: str) -> Instant | None:
+        """Forget a stall once clients are served. Return the start of the outage if this node has ended it, and so has to measure it."""
+        if self._stall is None or not service.accepts_writes:
+            return None
+        self._stall = None
+        return service.last_outage[0] if service.last_outage is not None and service.node == node else None
 
     def downtime_s(self, now: Instant) -> float | None:
         """Return the length of the current outage, zero if clients are served, or None if that is unknown."""

@@ -85,11 +85,18 @@ class WriteAvailability:
 class WritesListener(Protocol):
     """Receives each result, with the interval until the next one. It must not block.
 
-    `unknown_since` withdraws the earlier results from that moment on.
+    `unknown_since` withdraws the earlier results from that moment on. `down_since` is the start of the outage that this result ends, if
+    that has included a stall of this agent.
     """
 
     def __call__(
-        self, writes: WriteAvailability, interval_s: float, *, is_paused: bool = False, unknown_since: Instant | None = None
+        self,
+        writes: WriteAvailability,
+        interval_s: float,
+        *,
+        is_paused: bool = False,
+        unknown_since: Instant | None = None,
+        down_since: Instant | None = None,
     ) -> None: ...
 
 
@@ -209,14 +216,15 @@ def _observe_member(name: str, holder: str | None, view: View, wait: SyncWait | 
 
 def _observe_local(view: View, wait: SyncWait | None, now: Instant) -> WriteObservation:
     service = view.service
+    held_lease = view.held_lease
+    deadline = None if held_lease is None or held_lease.stays_paused else held_lease.deadline
+    if service.state in (ServiceState.PRIMARY, ServiceState.UNKNOWN) and deadline is not None and has_passed(deadline, now):
+        return WriteObservation(view.node, now, "its lease has expired", accepts_writes=False)  # a poll may outrun the fence
     if service.state is ServiceState.UNKNOWN:
         return WriteObservation(view.node, now, service.sentence or "the service has not been checked yet", accepts_writes=None)
     if service.state is not ServiceState.PRIMARY:
         polled_at = service.polled_at or now
         return replace(_not_primary(view.node, service.since or polled_at, service, view.group), at=polled_at)
-    deadline = None if view.held_lease is None else view.held_lease.deadline
-    if deadline is not None and has_passed(deadline, now) and not has_passed(deadline, service.polled_at or now):
-        return WriteObservation(view.node, now, "its lease has run out since the last poll", accepts_writes=None)
     return _from_primary(view.node, service.polled_at or now, *write_refusal(service, wait))
 
 

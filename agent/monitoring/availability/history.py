@@ -122,13 +122,22 @@ class AvailabilityHistory:
             self._latencies[key] = (runs + 1, total_s + state.last.latency_s)
 
     def record_writes(
-        self, group: str, writes: WriteAvailability, interval_s: float, *, is_paused: bool = False, unknown_since: Instant | None = None
+        self,
+        group: str,
+        writes: WriteAvailability,
+        interval_s: float,
+        *,
+        is_paused: bool = False,
+        unknown_since: Instant | None = None,
+        down_since: Instant | None = None,
     ) -> None:
         """Record whether a group accepts writes. It runs in the group's control loop, and so does no I/O."""
         subject = Subject("group", group)
         now_ms = self._now_ms()
         if unknown_since is not None:
             self._recorder.end(subject, _milliseconds(unknown_since))
+        if down_since is not None:
+            self._recorder.extend_outage(subject, _milliseconds(down_since))
         self._recorder.set_maintenance(subject, now_ms, is_on=is_paused)
         if writes.accepts_writes is None:
             self._recorder.end(subject, now_ms)

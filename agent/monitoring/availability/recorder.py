@@ -68,6 +68,8 @@ class Recorder:
         self._open: dict[Subject, _OpenSpan] = {}
         self._held: dict[Subject, Span] = {}
         """The failures just before the open span, which further failures may continue."""
+        self._recorded_until_ms: dict[Subject, int] = {}
+        """The end of each subject's last span."""
         self.has_changed = False
         """Whether an outage has begun or ended since this was last reset."""
         self._in_maintenance: set[Subject] = set()
@@ -89,6 +91,17 @@ class Recorder:
         self._close(subject, start_ms)
         self._open[subject] = _OpenSpan(state, start_ms, observation, observation, follows_gap=current is None)
 
+    def extend_outage(self, subject: Subject, since_ms: int) -> None:
+        """Count the time before the current outage as part of it, from `since_ms` on, as far as it was not observed.
+
+        It gets a span of its own, because the open one may have been saved under its start.
+        """
+        current = self._open.get(subject)
+        if current is not None and current.is_outage:
+            earlier = replace(current, start_ms=max(since_ms, self._recorded_until_ms.get(subject, since_ms)))
+            if (span := self._span(earlier, current.start_ms)) is not None:
+                self.unsaved.append((subject, span))
+
     def end(self, subject: Subject, now_ms: int) -> None:
         """Record that the subject is no longer observed."""
         self._close(subject, now_ms)
@@ -99,6 +112,7 @@ class Recorder:
         current = self._open.pop(subject, None)
         if current is None or (span := self._span(current, now_ms)) is None:
             return
+        self._recorded_until_ms[subject] = current.end_ms(now_ms)
         if (held := self._held.get(subject)) is not None and self._continues(held, current, now_ms):
             self._held[subject] = extended(held, span)
             return
@@ -121,6 +135,7 @@ class Recorder:
         for subject in self._open.keys() - subjects:
             self.end(subject, now_ms)
         self._in_maintenance.intersection_update(subjects)
+        self._recorded_until_ms = {subject: end_ms for subject, end_ms in self._recorded_until_ms.items() if subject in subjects}
 
     def set_maintenance(self, subject: Subject, now_ms: int, *, is_on: bool) -> None:
         if is_on:

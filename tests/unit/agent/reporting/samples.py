@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from agent.daemon.status_service import complete_status
 from agent.decision.group import Candidacy, Durability, FenceLayer, GroupSpec, OnCrash
 from agent.decision.lease import HeldLease, LeaseRecord, LeaseState, ObservedLease, Position, Terms
@@ -116,6 +118,11 @@ def leading_view() -> View:
             "edge1": MemberView("edge1", NOW.after(-0.4), "edge1-life", ServiceState.UNKNOWN),
         },
     )
+
+
+def renewed(view: View, now: Instant) -> View:
+    """Return the leader's view just after a renewal."""
+    return replace(view, held_lease=replace(view.held_lease, confirmed_sent_at=now))
 
 
 def check_status(name: str = "pg-alive", kind: str = "postgres", status: str = "healthy", part: str = "") -> CheckStatus:

@@ -48,7 +48,7 @@ from agent.reporting.metrics import Metrics
 from agent.toolkit.errors import CoordinationError
 from tests.polling import eventually_async
 from tests.unit.agent.node_harness import NodeHarness, node_harness
-from tests.unit.agent.reporting.samples import WALL_S, ManualClock, at, document, leading_view, lease, record
+from tests.unit.agent.reporting.samples import WALL_S, ManualClock, at, document, leading_view, lease, record, renewed
 
 OLD_LEASE = record()
 """The lease record of epoch 3, which pg1 holds."""
@@ -364,7 +364,7 @@ async def test_write_stall_is_recorded_when_it_ends_unless_it_was_brief(harness:
     for after_s, refusal in ((0.0, ""), (0.2, "the disk of /data is full"), (0.2 + stall_s, "")):
         harness.clock.instant = at(100).after(after_s)
         now = harness.clock.now()
-        observed = replace(view, service=replace(view.service, write_refusal=refusal, polled_at=now))
+        observed = replace(renewed(view, now), service=replace(view.service, write_refusal=refusal, polled_at=now))
         harness.reporter.watch.observe(observed, None, now, WALL_S)  # as a status request does
         harness.reporter.on_decision(observed, decide(Memory(), observed, now), now)
     entries = await harness.history()
@@ -380,7 +380,7 @@ async def test_the_history_names_only_members_as_the_cause_of_waiting_commits(ha
     for number, wait in enumerate((None, *waits, None)):
         harness.clock.instant = at(100 + 2 * number)
         now = harness.clock.now()
-        observed = replace(view, service=replace(view.service, polled_at=now))
+        observed = replace(renewed(view, now), service=replace(view.service, polled_at=now))
         harness.reporter.on_decision(observed, replace(decide(Memory(), observed, now), sync_wait=wait), now)
     (entry,) = await harness.history()
     assert ("nobody" in entry.sentence, "pg2" in entry.sentence, "standby" in entry.sentence) == (False, "pg2" in awaited, True)

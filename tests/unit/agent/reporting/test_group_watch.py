@@ -17,7 +17,7 @@ from agent.reporting.metrics import Metrics
 from agent.reporting.status import Level
 from agent.reporting.verdict import WAIT_FOR_FAILOVER
 from agent.toolkit.instant import observer_elapsed_s
-from tests.unit.agent.reporting.samples import NOW, WALL_S, document, leading_view, lease, record
+from tests.unit.agent.reporting.samples import NOW, WALL_S, document, leading_view, lease, record, renewed
 
 
 def led_by(holder: str, epoch: int) -> View:
@@ -58,7 +58,7 @@ def test_restarted_agent_counts_downtime_from_the_last_renewal_that_it_saw(
     writes = watch.observe(view, None, NOW, WALL_S)
     assert (writes.accepts_writes, observer_elapsed_s(writes.since, NOW)) == (state is ServiceState.PRIMARY, since_s)
     assert writes.last_outage is None
-    served = replace(view, service=replace(view.service, state=ServiceState.PRIMARY, polled_at=NOW.after(5.0)))
+    served = replace(renewed(view, NOW.after(5.0)), service=replace(view.service, state=ServiceState.PRIMARY, polled_at=NOW.after(5.0)))
     assert watch.observe(served, None, NOW.after(5.0), WALL_S + 5.0).last_outage == (
         (NOW.after(-240.0), NOW.after(5.0)) if since_s else None
     )

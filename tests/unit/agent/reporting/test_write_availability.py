@@ -159,9 +159,9 @@ def test_outage_of_waiting_commits_begins_before_it_is_reported() -> None:
     assert availability.last_outage == (NOW.after(-3.0), NOW.after(8.0))
 
 
-def test_agent_that_wakes_after_its_deadline_does_not_trust_its_last_poll():
+def test_agent_that_wakes_after_its_deadline_trusts_no_poll():
     view = leading_view()
     view = replace(view, service=replace(view.service, polled_at=NOW))
     now = view.held_lease.deadline.after(0.1)
-    assert observe_writes(view, None, now).accepts_writes is None
-    assert observe_writes(replace(view, service=replace(view.service, polled_at=now)), None, now).accepts_writes is True
+    assert observe_writes(view, None, now).accepts_writes is False
+    assert observe_writes(replace(view, service=replace(view.service, polled_at=now)), None, now).accepts_writes is False

@@ -218,7 +218,8 @@ def _observe_local(view: View, wait: SyncWait | None, now: Instant) -> WriteObse
     service = view.service
     held_lease = view.held_lease
     deadline = None if held_lease is None or held_lease.stays_paused else held_lease.deadline
-    if service.state in (ServiceState.PRIMARY, ServiceState.UNKNOWN) and deadline is not None and has_passed(deadline, now):
+    is_overdue = (deadline is not None and has_passed(deadline, now)) or view.fences.suspends_at(now)
+    if is_overdue and service.state in (ServiceState.PRIMARY, ServiceState.UNKNOWN):
         return WriteObservation(view.node, now, "its lease has expired", accepts_writes=False)  # a poll may outrun the fence
     if service.state is ServiceState.UNKNOWN:
         return WriteObservation(view.node, now, service.sentence or "the service has not been checked yet", accepts_writes=None)

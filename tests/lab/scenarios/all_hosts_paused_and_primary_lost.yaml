@@ -4,7 +4,7 @@ about: >-
 start: {leader: h1, coordinator_leader: h2}
 group: {durability: sync}
 steps:
-  - {at: 3s, fault: freeze_host, host: [h1, h2, h3]}
+  - {wait: 3s, fault: freeze_host, host: [h1, h2, h3]}
   - {wait: 14s, fault: kill_service, host: h1}
   - {wait: 1s, fault: heal}
   - {wait: 100ms, fault: host_down, host: h1}

@@ -165,3 +165,8 @@ def test_agent_that_wakes_after_its_deadline_trusts_no_poll():
     now = view.held_lease.deadline.after(0.1)
     assert observe_writes(view, None, now).accepts_writes is False
     assert observe_writes(replace(view, service=replace(view.service, polled_at=now)), None, now).accepts_writes is False
+
+
+def test_renewal_does_not_end_an_outage_while_the_server_is_still_suspended() -> None:
+    view = leading_view()
+    assert observe_writes(replace(view, fences=replace(view.fences, is_suspended=True)), None, NOW).accepts_writes is False

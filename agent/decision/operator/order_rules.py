@@ -246,7 +246,17 @@ def _recovery_failure(ctx: Context, open_order: OpenOrder) -> str:
     last_start = _last_start(ctx)
     if last_start is not None and last_start.failures >= MAX_FAILED_STARTS:
         return f"{ctx.view.node} does not start: {last_start.sentence}"
-    return "" if _recovery_obstacle(ctx) else position_shortfall(ctx, order) or unplanned_loss(ctx, order)
+    return unreadable_member(ctx, open_order) if _recovery_obstacle(ctx) else position_shortfall(ctx, order) or unplanned_loss(ctx, order)
+
+
+def unreadable_member(ctx: Context, open_order: OpenOrder) -> str:
+    """Return a message if a recovery that was to lose nothing waits for a member that does not start. There is no primary meanwhile."""
+    order = open_order.order
+    if order.loss is not None or observer_elapsed_s(open_order.seen_at, ctx.now) < ABANDON_AFTER_S:
+        return ""
+    members = (ctx.view.members[name] for name in order.awaited if name in ctx.view.members and name != ctx.view.node)
+    failing = (member for member in members if member.state is ServiceState.DOWN and member.last_error)
+    return next((f"{member.name} does not start, so its data cannot be compared ({member.last_error})" for member in failing), "")
 
 
 def unplanned_loss(ctx: Context, order: Order) -> str:

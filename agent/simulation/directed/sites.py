@@ -400,6 +400,18 @@ def old_site_boots(scenario: Scenario) -> Script:
     scenario.expect(scenario.world.situation_of("h1") == "awaiting_site", PROGRESS_AFTER_HEAL, "the old site does not say that it waits")
 
 
+@directed("standby-breaks-during-a-move", plan=lambda seed: replace(_two_site_plan(60.0, engine=EngineName.REDIS)(seed), appends=True))
+def standby_breaks_during_a_move(scenario: Scenario) -> Script:
+    """While the primary stops for a planned move, its local replica reboots with a damaged file."""
+    yield from _wait_for_primary_in_east(scenario)
+    leader = _require_primary(scenario)
+    standby = next(host for host in scenario.world.members if host.site == EAST and host is not leader)
+    scenario.at_step("StopService", "stop", lambda host: scenario.inject_fault("damage_data", standby) if host is leader else None)
+    scenario.world.operator.switch_site(leader)
+    yield from scenario.wait_until(lambda: not leader.database.is_serving)
+    yield from scenario.expect_primary("the move waits for a member that does not start", within_s=35.0)
+
+
 @directed("suspended-site-returns", plan=_two_site_plan(105.0))
 def suspended_site_returns(scenario: Scenario) -> Script:
     """The machines of the active site are paused, and run again after the other site was recovered. The link is still down."""

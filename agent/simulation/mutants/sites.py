@@ -10,7 +10,7 @@ from agent.decision.context import Context
 from agent.decision.election import candidate, succession
 from agent.decision.group import GroupSpec
 from agent.decision.lease import LeaseRecord
-from agent.decision.operator import order_advice, order_loss, order_plan
+from agent.decision.operator import order_advice, order_loss, order_plan, order_rules
 from agent.decision.operator.order import OrderRequest
 from agent.decision.replication import durability
 from agent.decision.view import MemberView, View
@@ -264,3 +264,9 @@ def rebuilt_member_keeps_own_timeline() -> Patch:
 def lease_of_the_former_site_is_believed() -> Patch:
     """A leader that has lost its state directory fences its primary on reading the lease of the site that the group has left."""
     return patch_everywhere(conditions._reads_former_site, lambda _: False)
+
+
+@mutant("move-waits-for-a-broken-standby", violates=PROGRESS_AFTER_HEAL, schedule="standby-breaks-during-a-move")
+def move_waits_for_a_broken_standby() -> Patch:
+    """A planned move keeps the group without a primary until it times out, because a member does not start."""
+    return patch_everywhere(order_rules.unreadable_member, lambda _ctx, _order: "")

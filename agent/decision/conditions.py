@@ -28,13 +28,12 @@ from agent.decision.command import (
 from agent.decision.context import BACKOFF_S, Context
 from agent.decision.election import confirmed_writes, handover
 from agent.decision.election.candidate import ObjectionKind
-from agent.decision.election.quorum import FRESH_PERIODS, is_fresh
+from agent.decision.election.quorum import FRESH_PERIODS, is_fresh, unreachable_members
 from agent.decision.election.succession import (
     can_adopt_running_primary,
     is_best_for_bootstrap,
     is_ruled_out_for_bootstrap,
     is_takeover_due,
-    unreachable_members,
 )
 from agent.decision.engine_contract import RejoinStep, has_durable_data
 from agent.decision.group import FenceLayer
@@ -269,7 +268,7 @@ def must_stop_for_bootstrap(ctx: Context) -> bool:
     the last. Nor is it stopped while the group can be bootstrapped with it as the running primary.
     """
     is_stray_before_bootstrap = ctx.recovery is None and is_writable_without_lease(ctx) and ctx.needs_bootstrap
-    if not is_stray_before_bootstrap or unreachable_members(ctx):
+    if not is_stray_before_bootstrap or unreachable_members(ctx.view, ctx.now):
         return False
     if can_adopt_running_primary(ctx) and not is_ruled_out_for_bootstrap(ctx):
         return False

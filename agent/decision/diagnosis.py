@@ -8,7 +8,8 @@ from agent.decision import conditions, suspension
 from agent.decision.command import StopService
 from agent.decision.context import Context
 from agent.decision.election import handover
-from agent.decision.election.succession import can_adopt_running_primary, unreachable_members
+from agent.decision.election.quorum import unreachable_members
+from agent.decision.election.succession import can_adopt_running_primary
 from agent.decision.engine_contract import RejoinStep
 from agent.decision.safeguards import completed_stop, switchover_target
 from agent.decision.situation import Situation
@@ -69,7 +70,8 @@ _TABLE: tuple[tuple[Situation, Callable[[Context], bool]], ...] = (
     (
         Situation.STRAY_PRIMARY,
         lambda c: (
-            conditions.is_writable_without_lease(c) and not (c.needs_bootstrap and (unreachable_members(c) or can_adopt_running_primary(c)))
+            conditions.is_writable_without_lease(c)
+            and not (c.needs_bootstrap and (unreachable_members(c.view, c.now) or can_adopt_running_primary(c)))
         ),
     ),
     (Situation.BLIND, lambda c: c.is_coordinator_unreachable and c.held_lease is None),

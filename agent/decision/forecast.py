@@ -10,13 +10,12 @@ from agent.decision.conditions import is_waiting_for_other_site
 from agent.decision.context import Context
 from agent.decision.election.candidate import ObjectionKind, Ranking
 from agent.decision.election.confirmed_writes import missing_replicas
-from agent.decision.election.quorum import is_fresh
+from agent.decision.election.quorum import is_fresh, unreachable_members
 from agent.decision.election.succession import (
     bootstrap_ambiguity,
     can_adopt_running_primary,
     site_delay_s,
     unconfirmed_members,
-    unreachable_members,
 )
 from agent.decision.lease import LeaseRecord, LeaseState
 from agent.decision.safeguards import missing_fences_for_promotion
@@ -87,7 +86,7 @@ def _no_lease_text(ctx: Context) -> str:
         return Situation.BLIND.sentence
     if not ctx.needs_bootstrap:
         return (Situation.UNREADABLE if ctx.view.lease.exists else Situation.KEY_LOST).sentence
-    unreachable = unreachable_members(ctx)
+    unreachable = unreachable_members(ctx.view, ctx.now)
     if unreachable:
         return f"bootstrap is waiting for the agents of all members (unreachable: {', '.join(unreachable)})"
     if ctx.view.standby_site is not None and not ctx.is_site_active:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from agent.decision.command import FenceService, StopService
 from agent.decision.context import Context
+from agent.decision.election.quorum import unreachable_members
 from agent.decision.view import IntentKind
 from agent.toolkit.instant import observer_elapsed_s
 
@@ -21,7 +22,12 @@ def is_overdue(ctx: Context) -> bool:
     since = ctx.memory.stopping_since
     if since is None or observer_elapsed_s(since, ctx.now) < GRACE_S or ctx.view.service.pending_restore:
         return False
-    return ctx.record is not None and not is_left_to_the_operator(ctx)
+    return (ctx.record is not None or delays_the_bootstrap(ctx)) and not is_left_to_the_operator(ctx)
+
+
+def delays_the_bootstrap(ctx: Context) -> bool:
+    """Return whether the group has never had a lease, although all agents are there. Until then, the server is the operator's."""
+    return ctx.needs_bootstrap and not unreachable_members(ctx.view, ctx.now)
 
 
 def is_left_to_the_operator(ctx: Context) -> bool:

@@ -33,6 +33,12 @@ def is_fresh(member: MemberView | None, renew_s: float, now: Instant) -> bool:
     return member is not None and observer_elapsed_s(member.heartbeat_at, now) <= FRESH_PERIODS * renew_s
 
 
+def unreachable_members(view: View, now: Instant) -> tuple[str, ...]:
+    """Return the other members whose agents are unreachable. The group cannot be bootstrapped without them."""
+    others = (name for name in view.group.members if name != view.node)
+    return tuple(sorted(name for name in others if not is_fresh(view.members.get(name), view.group.renew_s, now)))
+
+
 def has_heartbeat_since(member: MemberView | None, since: Instant | None) -> bool:
     """Return whether the member's heartbeat has changed after the time `since`.
 

@@ -98,17 +98,6 @@ def unconfirmed_members(ctx: Context) -> tuple[str, ...]:
     return tuple(f"{member.name} ({member.problem or state_text(ctx.group.engine, member)})" for member in missing)
 
 
-def unreachable_members(ctx: Context) -> tuple[str, ...]:
-    """Return the members whose agents are unreachable. The group cannot be bootstrapped without them."""
-    return tuple(
-        sorted(
-            name
-            for name in ctx.group.members
-            if name != ctx.view.node and not is_fresh(ctx.view.members.get(name), ctx.group.renew_s, ctx.now)
-        )
-    )
-
-
 def _contenders(confirmations: Mapping[str, BootstrapConfirmation]) -> Mapping[str, BootstrapConfirmation]:
     """Return the bootstrap confirmations of the members that may have the newest data.
 

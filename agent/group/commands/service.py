@@ -97,7 +97,8 @@ async def fence(context: ExecutorContext, command: FenceService) -> str:
 
 async def stop(context: ExecutorContext, command: StopService) -> str:
     async with _journaled(context, command) as entry_id:
-        if not command.epoch:
+        observed = context.runtime_state.service
+        if not command.epoch and not observed.is_stopping and observed.state is not ServiceState.STANDBY:
             await context.persistent_state.note_took_writes()
             context.runtime_state.took_writes = True
         service = context.require_service()

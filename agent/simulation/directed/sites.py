@@ -218,6 +218,13 @@ def site_isolated(scenario: Scenario) -> Script:
     return isolate_then_lose_site(scenario)
 
 
+@directed("site-isolated-without-a-suspension", plan=_three_site_plan(115.0, SYNC, OTHER_SITE))
+def site_isolated_without_a_suspension(scenario: Scenario) -> Script:
+    """The leader's site is cut off and later lost. Its watchdog can only kill, so the leader has to reacquire its lease in between."""
+    scenario.deny_suspension()
+    return isolate_then_lose_site(scenario)
+
+
 @directed("site-isolated-sync", plan=_three_site_plan(115.0, SYNC, OTHER_SITE))
 def site_isolated_sync(scenario: Scenario) -> Script:
     """The leader's site is cut off and later lost, with the synchronous standby in the other site."""

@@ -97,3 +97,10 @@ def synchronous_standby_shuts_down_in_a_pause(scenario: Scenario) -> Script:
     scenario.expect(holder.database.sync_names == (third.name,), "progress-after-heal", "a stopping standby is still synchronous")
     scenario.submit_request(IntentKind.RESUME)
     yield from _expect_healthy(scenario, "the shutdown was not finished after the pause", 10.0)
+
+
+@directed("shutdown-before-the-bootstrap", plan=default_plan(30.0))
+def standby_shuts_down_before_the_bootstrap(scenario: Scenario) -> Script:
+    """A standby is in a smart shutdown when the agents first start, so it cannot confirm the bootstrap."""
+    scenario.inject_fault("hold_up_shutdown", scenario.world.members[-1])
+    yield from scenario.expect_primary("the bootstrap waits for a shutdown that never ends")

@@ -74,13 +74,13 @@ def crash_leaves_the_site() -> Patch:
     return always_returns(safeguards.would_leave_the_site, value=False)
 
 
-@mutant("yields-to-old-votes", violates=PROGRESS_AFTER_HEAL, schedule="site-isolated-sync")
+@mutant("yields-to-old-votes", violates=PROGRESS_AFTER_HEAL, schedule="site-isolated-without-a-suspension")
 def releases_lease_for_old_votes() -> Patch:
     """A reacquired lease is released because of votes from the previous epoch."""
     return always_returns(safeguards._has_read_current_epoch, value=True)
 
 
-@mutant("isolation-uses-restart-timeout", violates=PROGRESS_AFTER_HEAL, schedule="site-isolated-sync")
+@mutant("isolation-uses-restart-timeout", violates=PROGRESS_AFTER_HEAL, schedule="site-isolated-without-a-suspension")
 def isolation_uses_restart_timeout() -> Patch:
     """restart_timeout runs while the leader's site is cut off."""
     return always_returns(safeguards._keeps_an_expired_lease, value=False)

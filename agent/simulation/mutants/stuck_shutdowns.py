@@ -54,3 +54,9 @@ def shutdown_is_finished_in_a_pause() -> Patch:
 def stopping_standby_stays_synchronous() -> Patch:
     """A standby that cannot be promoted, because it is shutting down, stays the only member of the sync set."""
     return patch_everywhere(durability.replaceable_stopping, lambda *_: set())
+
+
+@mutant("shutdown-blocks-the-bootstrap", violates="progress-after-heal", schedule="shutdown-before-the-bootstrap")
+def shutdown_blocks_the_bootstrap() -> Patch:
+    """A shutdown is never finished before the group has a lease."""
+    return patch_everywhere(stuck_shutdown.delays_the_bootstrap, lambda _: False)

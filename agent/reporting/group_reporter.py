@@ -339,7 +339,8 @@ class GroupReporter:
         elif isinstance(command, FinishOrder) or (isinstance(command, RecoverGroup) and command.keeps_lease):
             self._record_order(command, self._view)
         elif isinstance(command, TakeLease | RecoverGroup) or (isinstance(command, BootstrapGroup) and command.is_first_lease):
-            self._takeover = self._attempted_takeover
+            is_adopted = isinstance(command, BootstrapGroup) and self._view.service.state is ServiceState.PRIMARY
+            self._takeover = None if is_adopted else self._attempted_takeover  # no promotion would complete it
         elif isinstance(command, PromoteService) and self._takeover is not None:
             self._promoted = CompletedPromotion(self._takeover, command, self._clock.now())
             self._takeover = None

@@ -333,7 +333,9 @@ async def test_forced_takeover_is_recorded_as_forced(harness: Harness, previous:
 
 async def test_first_epoch_is_recorded_as_bootstrap(harness: Harness) -> None:
     bootstrap = BootstrapGroup(0, replace(OLD_LEASE, holder="pg2", epoch=1, cause="the group was formed"), (CountedVote("pg2", 1),))
-    harness.iterate(None, bootstrap)
+    view = harness.view(None)
+    view = replace(view, service=replace(view.service, state=ServiceState.STANDBY))
+    harness.reporter.on_decision(view, replace(decide(Memory(), view, harness.clock.now()), commands=(bootstrap,)), harness.clock.now())
     harness.finish(bootstrap)
     harness.finish_promotion(promote(epoch=1))
     (entry,) = await harness.history()
@@ -357,10 +359,14 @@ async def test_second_promotion_in_the_same_epoch_adds_no_history_entry(harness:
     assert len(await harness.history()) == 1
 
 
-@pytest.mark.parametrize(("stall_s", "entry_count"), [(20.0, 1), (0.5, 0)])
-async def test_write_stall_is_recorded_when_it_ends_unless_it_was_brief(harness: Harness, stall_s: float, entry_count: int) -> None:
-    """The leader does not change, so no epoch entry would record the outage."""
+@pytest.mark.parametrize(("stall_s", "entry_count", "is_adopted"), [(20.0, 1, False), (20.0, 1, True), (0.5, 0, False)])
+async def test_write_stall_is_recorded_when_it_ends_unless_it_was_brief(harness, stall_s, entry_count, is_adopted):
+    """The leader does not change, so no epoch entry would record the outage. An adopted primary has never been promoted."""
     view = leading_view()
+    if is_adopted:
+        bootstrap = BootstrapGroup(0, view.lease.record, (CountedVote(view.node, 1),))
+        harness.reporter.on_decision(view, replace(decide(Memory(), view, at(99)), commands=(bootstrap,)), at(99))
+        harness.finish(bootstrap)
     for after_s, refusal in ((0.0, ""), (0.2, "the disk of /data is full"), (0.2 + stall_s, "")):
         harness.clock.instant = at(100).after(after_s)
         now = harness.clock.now()

@@ -55,7 +55,10 @@ TRANSIENT_REASONS = frozenset({Reason.STARTING, Reason.REFUSED, Reason.UNREACHAB
 """Connection failures of a server that is starting or stopping; a missing socket counts as LOCAL. None of them makes it HUNG."""
 MAXCLIENTS_REASONS = frozenset({Reason.FULL, Reason.CLOSED})
 """A server at maxclients sends an error and disconnects, often before it has read the command. It still serves its other clients."""
-SPARED = "quorate waits if it has the only copy of the data. To give up its unsaved writes, run `kill -KILL {pid}`"
+SPARED = (
+    "If that lasts, quorate kills it, unless no other member can be the primary. "
+    "It then waits until you give up the unsaved writes with `kill -KILL {pid}`"
+)
 AT_MAXCLIENTS = fault(Source.SERVER, "maxclients", "Redis refuses new connections. Raise maxclients, or close idle connections")
 
 

@@ -117,6 +117,7 @@ def _updated_memory(ctx: Context) -> Memory:
         rerouted_since=since(stale_clients.is_rerouted(ctx), memory.rerouted_since),
         stopping_since=since(ctx.view.service.is_stopping, memory.stopping_since),
         last_expired_at=ctx.now if ctx.is_past_deadline or suspension.is_overdue(ctx) else memory.last_expired_at,
+        extended_since=since(suspension.is_overdue(ctx) and suspension.is_lease_extended(ctx), memory.extended_since),
         last_primary_epoch=held_lease.epoch if held_lease is not None and is_writable else memory.last_primary_epoch,
         leader_lsns=recent_positions.with_sample(memory.leader_lsns, _asynchronous_primary_lsn(ctx), ctx.group.renew_s, ctx.now),
         commit_ages=required.observe(memory.commit_ages, ctx.view, ctx.engine, ctx.now),

@@ -43,6 +43,8 @@ class Memory:
     """Since when the local server has been shutting down."""
     last_expired_at: Instant | None = None
     """When this node last found its own deadline passed. A late renewal may still have saved the lease, but not the service."""
+    extended_since: Instant | None = None
+    """Since when the lease of the suspended primary has been extended."""
     last_primary_epoch: int | None = None
     """The latest epoch in which this node held the lease and its service was seen to accept writes."""
     leader_lsns: tuple[tuple[Instant, int], ...] = ()

@@ -7,10 +7,12 @@ from typing import cast
 from agent.decision.command import ContinueService, RequestPromises, Resource, SuspendService
 from agent.decision.context import Context
 from agent.decision.view import ServiceState
-from agent.toolkit.instant import has_passed, remaining_s
+from agent.toolkit.instant import has_passed, observer_elapsed_s, remaining_s
 
-SUSPENSION_LIMIT_S = 30.0
-"""How long the watchdog keeps a server suspended before it kills it."""
+SUSPENSION_LIMIT_S = 300.0
+"""How long the watchdog keeps a server suspended before it kills it. No client waits meanwhile, and a kill can lose Redis's writes."""
+EXTENSION_LIMIT_S = 30.0
+"""How long the lease may be extended for a server that cannot continue, because no other member can take over meanwhile."""
 
 
 def is_overdue(ctx: Context) -> bool:
@@ -33,12 +35,18 @@ def reason_to_kill(ctx: Context) -> str:
         (ctx.is_shutting_down, "this node is shutting down"),
         (held_lease.is_releasing or is_being_changed(ctx), "the service was being stopped or changed"),
         (ctx.state is ServiceState.CRASHED, "the service has crashed"),
+        (is_blocking_others(ctx), f"it could not continue within {EXTENSION_LIMIT_S:g} s of an extension"),
     )
     return next((sentence for applies, sentence in reasons if applies), "")
 
 
 def is_coordinator_in_doubt(ctx: Context) -> bool:
     return ctx.record is None or ctx.is_coordinator_restored
+
+
+def is_blocking_others(ctx: Context) -> bool:
+    since = ctx.memory.extended_since
+    return since is not None and observer_elapsed_s(since, ctx.now) >= EXTENSION_LIMIT_S
 
 
 def is_being_changed(ctx: Context) -> bool:

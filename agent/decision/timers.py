@@ -35,6 +35,7 @@ from agent.decision.routing.vips import CONFLICT_RETRY_S, PROBE_FRESH_S, PROBE_I
 from agent.decision.safeguards import min_promotion_time_s
 from agent.decision.shutdown import CANDIDATE_WAIT_S, SYNC_SET_WAIT_S
 from agent.decision.sites import evidence_lifetime_s
+from agent.decision.suspension import EXTENSION_LIMIT_S
 from agent.toolkit.instant import NANOSECONDS, Instant
 
 MAX_SLEEP_NS = NANOSECONDS
@@ -168,6 +169,7 @@ def _service_limits(ctx: Context) -> list[TimeLimit]:
         (None if last_follow is None else last_follow.ended_at, FOLLOW_RETRY_S),
         (None if last_fence is None else last_fence.ended_at, PROMOTION_WAIT_S),
         (memory.stopping_since, stuck_shutdown.GRACE_S),
+        (memory.extended_since, EXTENSION_LIMIT_S),
         (memory.not_streaming_since, NOT_STREAMING_GRACE_S),
         (ctx.view.shutdown_since, CANDIDATE_WAIT_S),
         (ctx.view.shutdown_since, SYNC_SET_WAIT_S),

@@ -486,6 +486,11 @@ class Guard:
         """
         return max(0, min((_wait_ns(watch, now) for watch in self._watches.values()), default=NANOSECONDS))
 
+    def abandon_suspensions(self) -> None:
+        """Kill the suspended services, which no other process could continue."""
+        for watch in self._watches.values():
+            watch.state = rules.abandon_suspension(watch.state)
+
     def exit_blocker(self) -> str:
         """Return why the watchdog must not exit now, or an empty string: a fence is in progress, or an armed service may be writable."""
         for group, watch in self._watches.items():

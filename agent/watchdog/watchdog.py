@@ -162,6 +162,7 @@ class Watchdog:
         if is_requested:
             self._exit_pending_until_ns = now.raw_ns + self._guard.longest_lease_remaining_ns(now) + EXIT_REQUEST_TIMEOUT_NS
         if is_requested or (is_check_due and now.raw_ns < self._exit_pending_until_ns):
+            self._guard.abandon_suspensions()
             blocker = self._guard.exit_blocker()
             if not blocker:
                 self._logger.log("exiting on request; services are no longer guarded")

@@ -6,16 +6,17 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from agent.decision.group import Durability
-from agent.decision.suspension import SUSPENSION_LIMIT_S
+from agent.decision.suspension import EXTENSION_LIMIT_S, SUSPENSION_LIMIT_S
 from agent.decision.view import IntentKind
 from agent.simulation.consul import Interception
 from agent.simulation.directed.scenario import Scenario, Script, writes_lease
-from agent.simulation.directed.schedule import default_plan, directed
+from agent.simulation.directed.schedule import SPEC_WITH_WITNESS, default_plan, directed, directed_plan
 from agent.simulation.engines import EngineName, with_engine
 from agent.simulation.host import Host
 from agent.simulation.plan import Plan
 
 PROGRESS = "progress-after-heal"
+_ASYNC_WITH_WITNESS = replace(SPEC_WITH_WITNESS, durability=Durability.ASYNC, max_lag_bytes=1000)
 
 
 def _with_all_fences(duration_s: float, **changes: object) -> Callable[[int], Plan]:
@@ -54,7 +55,7 @@ def _survive_stalls(scenario: Scenario, within_s: float) -> Script:
     yield from scenario.wait_until_stable()
     holder, _, _ = scenario.hosts_by_role()
     generation = holder.database.generation
-    for duration_s in (6.0, 20.0):
+    for duration_s in (6.0, 40.0):
         yield from _stall_network(scenario, duration_s + scenario.rng.random())
         yield from scenario.wait_until(lambda: holder.serves_clients, within_s)
         scenario.expect(holder.serves_clients, PROGRESS, f"the primary did not continue within {within_s:g} s")
@@ -62,15 +63,15 @@ def _survive_stalls(scenario: Scenario, within_s: float) -> Script:
         scenario.expect(holder.database.generation == generation, PROGRESS, "the primary was stopped after a stall of all hosts")
 
 
-@directed("all-hosts-are-cut-off", plan=_with_all_fences(60.0))
+@directed("all-hosts-are-cut-off", plan=_with_all_fences(80.0))
 def all_hosts_are_cut_off(scenario: Scenario) -> Script:
-    """All hosts are cut off for 6 s, and then for 20 s."""
+    """All hosts are cut off for 6 s, and then for 40 s."""
     return _survive_stalls(scenario, 1.5)
 
 
-@directed("all-redis-hosts-are-cut-off", plan=lambda seed: with_engine(_with_all_fences(60.0)(seed), EngineName.REDIS))
+@directed("all-redis-hosts-are-cut-off", plan=lambda seed: with_engine(_with_all_fences(80.0)(seed), EngineName.REDIS))
 def all_redis_hosts_are_cut_off(scenario: Scenario) -> Script:
-    """All hosts of a Redis group are cut off for 6 s, and then for 20 s."""
+    """All hosts of a Redis group are cut off for 6 s, and then for 40 s."""
     return _survive_stalls(scenario, 1.5)
 
 
@@ -104,7 +105,7 @@ def renewals_fail_during_a_suspension(scenario: Scenario) -> Script:
     scenario.expect(holder.database.generation == generation, PROGRESS, "a primary was killed although its lease could still be renewed")
 
 
-@directed("stall-outlasts-the-suspension", plan=default_plan(70.0, durability=Durability.ASYNC))
+@directed("stall-outlasts-the-suspension", plan=default_plan(SUSPENSION_LIMIT_S + 40, durability=Durability.ASYNC))
 def stall_outlasts_the_suspension(scenario: Scenario) -> Script:
     """In `async`, the hosts lose each other for longer than a suspension may last."""
     yield from _suspend_leader(scenario)
@@ -144,6 +145,18 @@ def suspended_primary_is_replaced(scenario: Scenario) -> Script:
         scenario.inject_fault("continue_service", holder)
     _heal_network(scenario)
     yield from _expect_down(scenario, holder, 3.0, "a primary that was replaced stayed suspended")
+
+
+@directed("only-the-witness-returns", plan=lambda seed: directed_plan(seed, _ASYNC_WITH_WITNESS, duration_s=70.0))
+def only_the_witness_returns(scenario: Scenario) -> Script:
+    """After a stall of all hosts, the leader reaches only the witness. Its acknowledgements extend the lease, but allow no more."""
+    yield from _suspend_leader(scenario)
+    holder, standby, witness = scenario.hosts_by_role()
+    scenario.reconnect(holder.name, [witness.name])
+    yield 8.0
+    _heal_network(scenario)
+    scenario.partition(holder.name, [standby.name, *scenario.world.consul.servers])
+    yield from scenario.expect_other_primary(holder, "a suspended primary blocks the failover", within_s=EXTENSION_LIMIT_S + 10)
 
 
 @directed("agent-restarts-during-a-suspension", plan=default_plan(30.0))

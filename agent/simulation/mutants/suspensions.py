@@ -76,6 +76,12 @@ def suspension_has_no_limit() -> Patch:
     return patch_everywhere(expire, lambda state, now: expire(state, now) if state.suspended_until is None else state)
 
 
+@mutant("suspension-blocks-a-failover", violates=PROGRESS, schedule="only-the-witness-returns")
+def suspension_blocks_a_failover() -> Patch:
+    """A leader keeps extending the lease of a primary that cannot continue."""
+    return patch_everywhere(suspension.is_blocking_others, lambda _: False)
+
+
 @mutant("suspension-outlives-its-agent", violates=PROGRESS, schedule="agent-restarts-during-a-suspension")
 def suspension_outlives_its_agent() -> Patch:
     """A primary stays suspended after its agent has restarted."""

@@ -236,6 +236,14 @@ async def test_stray_sigcont_kills_the_server(postgres):
     await postgres.wait_until_killed()
 
 
+async def test_watchdog_that_is_asked_to_exit_kills_the_server_first(redis):
+    await redis.allow(TargetKind.NOTED)
+    await redis.suspend()
+    os.kill(redis.watchdog.greeting.pid, signal.SIGTERM)
+    await eventually_async(lambda: asyncio.to_thread(lambda: not redis.watchdog.alive), what="the watchdog exits")
+    assert redis.pids() == ()
+
+
 async def test_new_agent_finds_no_deadline_and_the_server_is_killed(redis):
     await redis.allow(TargetKind.NOTED)
     await redis.suspend()

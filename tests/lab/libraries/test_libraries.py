@@ -13,7 +13,6 @@ from datetime import datetime
 
 import pytest
 
-from agent.decision.suspension import SUSPENSION_LIMIT_S
 from tests.lab.installation.debian.manual import manual_script
 from tests.lab.lab import Lab
 from tests.lab.libraries.applications import PAGE, SENTINEL_CLIENTS, Applications
@@ -25,6 +24,8 @@ pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(900), 
 MEMBERS = "192.0.2.11,192.0.2.12,192.0.2.13"
 VIP = "192.0.2.100"
 REACTION_S = 2.0
+HANG_S = 15.0
+"""Longer than any library's retry interval, and far shorter than a suspension."""
 JOBS = """local ids = {}
 for _, key in ipairs(redis.call("keys", ARGV[1] .. "*")) do ids[#ids + 1] = key:match("job%-(%d+)$") or "0" end
 return ids"""
@@ -91,7 +92,7 @@ def test_no_library_waits_for_a_suspended_primary_that_was_replaced(kind, client
         reactions_s = inject(lab, "dead agent", applications, clients)
         assert "suspended main" in (lab.hosts["h1"].directory / "watchdog.log").read_text()
         listeners = {name for name in reactions_s if ":" in name and (kind, fence) == ("sentinel", "auto")}
-        assert {name for name, at_s in reactions_s.items() if at_s > SUSPENSION_LIMIT_S / 2} <= listeners
+        assert {name for name, at_s in reactions_s.items() if at_s > HANG_S} <= listeners
 
 
 def test_postgres_libraries_recover_and_lose_no_row() -> None:

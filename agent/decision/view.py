@@ -231,6 +231,8 @@ class ServiceView:
     sync_effective_lsn: int | None = None
     """An LSN that was read after `sync_names` took effect. A standby that has flushed it has everything acknowledged before then."""
     replicas: tuple[Replica, ...] = ()
+    replica_peers: tuple[str, ...] = ()
+    """The address and port from which each Redis replica is connected. A suspension leaves those connections open."""
     impersonated: tuple[str, ...] = ()
     """The members under whose names another client streams from this primary. Such a client can release commits in their place."""
     has_unprotected_commits: bool = False
@@ -313,6 +315,8 @@ class FenceView:
     """When this agent last reconnected to a watchdog that it had lost."""
     suspendable_epoch: int | None = None
     """The epoch in which the watchdog suspends the service at the deadline, instead of killing it."""
+    spared_peers: tuple[str, ...] = ()
+    """The `replica_peers` that the watchdog knows of."""
     is_suspended: bool = False
     """Whether this agent has begun to suspend the service, and has neither continued it nor seen it exit."""
 

@@ -318,7 +318,7 @@ class WatchdogConnection:
         await self._send(TIMEOUT_S)
         self._raise_if_refused(self._watchdog.apply(lambda state, now: rules.pause(state, epoch, now)))
 
-    async def allow_suspension(self, group: str, epoch: int, limit_s: float, timeout_s: float) -> None:  # noqa: ARG002
+    async def allow_suspension(self, group: str, epoch: int, limit_s: float, spared: tuple[str, ...], timeout_s: float) -> None:  # noqa: ARG002
         await self._send(timeout_s)
         if not self._watchdog.can_suspend:
             raise WatchdogError("the watchdog cannot suspend the service")

@@ -233,6 +233,7 @@ class Guard:
         if isinstance(result, Refusal):
             return _refused(result)
         watch.state = result
+        watch.spared_peers = request.spared_peers
         return Done()
 
     def _suspend(self, request: SuspendNow, watch: GuardedGroup) -> Reply:
@@ -250,7 +251,7 @@ class Guard:
         result = rules.end_suspension(watch.state, deadline, read_clocks())
         if isinstance(result, Refusal):
             return _refused(result)
-        suspension = watch.suspension or Suspension(watch.state.target)
+        suspension = watch.suspension or Suspension(watch.state.target, watch.spared_peers)
         try:
             self._on_disk(request.group, suspension.end, deadline.at)
         except OSError as error:
@@ -372,7 +373,7 @@ class Guard:
 
     def _advance_suspension(self, group: str, watch: GuardedGroup, now: Moment) -> None:
         """Do the next step of a suspension, if one is due. Any failure turns it into a kill."""
-        suspension = watch.suspension = watch.suspension or Suspension(watch.state.target)
+        suspension = watch.suspension = watch.suspension or Suspension(watch.state.target, watch.spared_peers)
         was_complete = suspension.is_complete
         if was_complete and now.raw_ns < watch.next_poll_ns:
             return

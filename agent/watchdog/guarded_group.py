@@ -33,6 +33,7 @@ class GuardedGroup:
         self.state = GroupState(target)
         self.fence: Fence | None = None
         self.suspension: Suspension | None = None
+        self.spared_peers: tuple[str, ...] = ()
         self.last_result = Fenced(0, 0)
         self.fence_count = 0
         self.last_fence_ms = 0.0

@@ -27,6 +27,7 @@ MAX_REQUEST_BYTES = 8192
 MAX_REPLY_BYTES = 65536
 MAX_GROUPS = 32
 MAX_ADDRESSES = 16
+MAX_SPARED_PEERS = 64
 MAX_FENCE_BUDGET_S = 60.0
 MAX_DEVICE_TIMEOUT_S = 600
 
@@ -76,6 +77,8 @@ class AllowSuspension(NamedTuple):
     group: str
     epoch: int
     limit_s: float
+    spared_peers: tuple[str, ...] = ()
+    """The clients that stay connected, such as `192.0.2.12:40000` or `[2001:db8::12]:40000`."""
 
 
 class SuspendNow(NamedTuple):

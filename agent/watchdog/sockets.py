@@ -84,12 +84,15 @@ def endpoint_of(borrowed: socket.socket) -> Endpoint:
     return endpoint
 
 
-def is_connected(borrowed: socket.socket) -> bool:
+def peer_of(borrowed: socket.socket) -> str | None:
+    """Return the address and port of the other end, an empty string for a Unix socket, or None if the socket is not connected."""
     try:
-        borrowed.getpeername()
+        address = borrowed.getpeername()
     except OSError:
-        return False
-    return True
+        return None
+    if borrowed.family == socket.AF_UNIX:
+        return ""
+    return f"[{address[0]}]:{address[1]}" if borrowed.family == socket.AF_INET6 else f"{address[0]}:{address[1]}"
 
 
 def as_listener(pid: int, descriptor: int, borrowed: socket.socket) -> Listener | None:

@@ -42,8 +42,9 @@ def _find_listeners(pids: tuple[int, ...]) -> list[Listener]:
 class Suspension:
     """The progress of one suspension."""
 
-    def __init__(self, target: Target) -> None:
+    def __init__(self, target: Target, spared_peers: tuple[str, ...]) -> None:
         self._target = target
+        self._spared_peers = spared_peers
         self.began = read_clocks()
         self.pids: tuple[int, ...] = ()
         self.is_stopped = False
@@ -99,7 +100,7 @@ class Suspension:
         for pid in self.pids:
             is_main = pid == listeners[0].pid
             for _, borrowed in () if _is_streaming_wal(pid) else sockets.sockets_of(pid):
-                is_client = sockets.endpoint_of(borrowed) in endpoints and sockets.is_connected(borrowed)
+                is_client = sockets.endpoint_of(borrowed) in endpoints and sockets.peer_of(borrowed) not in (None, *self._spared_peers)
                 if is_client:
                     sockets.disconnect(borrowed)
                 yield True

@@ -35,6 +35,7 @@ from agent.engines.overload import SignsOfWork
 from agent.engines.redis.aof_position import AofTracker
 from agent.engines.redis.eligibility import AclProbe, FullSyncTracker, write_refusal
 from agent.engines.redis.last_write import LastWrite
+from agent.engines.redis.replica_connections import ReplicaConnections
 from agent.toolkit.clients.redis_client import load_redis
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.instant import observer_elapsed_s
@@ -108,6 +109,7 @@ class RedisReader:
         self._signs = SignsOfWork(self._clock)
         self._full_syncs = FullSyncTracker()
         self._last_write = LastWrite()
+        self._replica_connections = ReplicaConnections(self._connection.execute)
         self.server = LocalServer(
             instance, partial(find_server, instance.data_dir), partial(require_no_hidden_redis, instance), self._clock
         )
@@ -173,7 +175,7 @@ class RedisReader:
         if entry is not None:
             self._aof.record_position(facts, entry.timeline)
         members = await members_at((replica.address for replica in facts.replicas), self._nodes)
-        view = self._view_of(facts, files, members)
+        view = replace(self._view_of(facts, files, members), replica_peers=await self._replica_connections.peers(facts, timeout_s))
         unhealthy_reason = await self._acl_probe.denied_command(process, timeout_s) or sync_problem
         cause, refusal = await write_refusal(self._connection.execute, facts, timeout_s, was_refusing=self._is_refusing, info_s=info_s)
         self._is_refusing = bool(refusal)

@@ -316,24 +316,21 @@ async def _allow_suspension(context: ExecutorContext, epoch: int) -> None:
     """Ask the watchdog to suspend the running primary at its deadline instead of killing it, unless it has agreed or just refused."""
     runtime_state = context.runtime_state
     fences = runtime_state.fences
+    spared = runtime_state.service.replica_peers
+    has_agreed = (fences.suspendable_epoch, fences.spared_peers) == (epoch, spared)
     is_guarded = fences.armed_epoch == epoch and not fences.paused and runtime_state.service.state is ServiceState.PRIMARY
-    if (
-        context.watchdog is None
-        or not is_guarded
-        or fences.suspendable_epoch == epoch
-        or not isinstance(context.service, SupportsSuspension)
-    ):
+    if context.watchdog is None or not is_guarded or has_agreed or not isinstance(context.service, SupportsSuspension):
         return
     now = context.clock.now()
     if runtime_state.suspension_retry_at is not None and not has_passed(runtime_state.suspension_retry_at, now):
         return
     try:
-        await context.watchdog.allow_suspension(runtime_state.group.name, epoch, SUSPENSION_LIMIT_S, HAND_OVER_TIMEOUT_S)
+        await context.watchdog.allow_suspension(runtime_state.group.name, epoch, SUSPENSION_LIMIT_S, spared, HAND_OVER_TIMEOUT_S)
     except WatchdogError:
         runtime_state.suspension_retry_at = now.after(SUSPENSION_RETRY_S)
         return
     if runtime_state.fences.armed_epoch == epoch:
-        runtime_state.fences = replace(runtime_state.fences, suspendable_epoch=epoch)
+        runtime_state.fences = replace(runtime_state.fences, suspendable_epoch=epoch, spared_peers=spared)
 
 
 async def _arm_watchdog(context: ExecutorContext, epoch: int, deadline: Instant, nonce: str) -> bool:

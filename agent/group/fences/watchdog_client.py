@@ -268,10 +268,10 @@ class WatchdogClient:
             raise WatchdogError("the watchdog acknowledged a different deadline than the one that was sent")
         return Armed(reply.epoch, Instant(reply.boot_ns, reply.raw_ns), reply.nonce)
 
-    async def allow_suspension(self, group: str, epoch: int, limit_s: float, timeout_s: float) -> None:
-        """Have the service suspended instead of killed when a deadline of this epoch passes."""
+    async def allow_suspension(self, group: str, epoch: int, limit_s: float, spared: tuple[str, ...], timeout_s: float) -> None:
+        """Have the service suspended instead of killed when a deadline of this epoch passes. The `spared` clients stay connected."""
         try:
-            await self._request(protocol.AllowSuspension(group, epoch, limit_s), protocol.Done, timeout_s)
+            await self._request(protocol.AllowSuspension(group, epoch, limit_s, spared), protocol.Done, timeout_s)
         except Rejected as error:
             reason = TOO_OLD_TO_SUSPEND if error.refusal.reason == "malformed" else error.refusal.sentence
             if reason != self._suspensions.get(group):

@@ -177,7 +177,7 @@ class SteppedWatchdog:
     async def pause(self, group: str, epoch: int) -> None:  # noqa: ARG002
         self._raise_if_error(self._apply_result(rules.pause(self._host.watchdog_state, epoch, self._host.moment()), None))
 
-    async def allow_suspension(self, group: str, epoch: int, limit_s: float, timeout_s: float) -> None:  # noqa: ARG002
+    async def allow_suspension(self, group: str, epoch: int, limit_s: float, spared: tuple[str, ...], timeout_s: float) -> None:  # noqa: ARG002
         """Refuse, because this watchdog always kills."""
         raise WatchdogError(Refusal.NO_SUSPENSION.value)
 

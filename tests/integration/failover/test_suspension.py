@@ -48,7 +48,7 @@ class Guarded:
     async def allow(self, kind, limit_s=LONG_S, lease_s=LONG_S):
         initial = Armed(1, CLOCK.now().after(lease_s), "first")
         await self.watchdog.register("g", self.data_dir, self.data_dir.stat().st_uid, MAX_FENCE_BUDGET_S, kind=kind, initial=initial)
-        await self.watchdog.allow_suspension("g", 1, limit_s, WAIT_LIMIT_S)
+        await self.watchdog.allow_suspension("g", 1, limit_s, (), WAIT_LIMIT_S)
 
     def pids(self):
         return service_pids(str(self.data_dir), self.data_dir.stat().st_uid)

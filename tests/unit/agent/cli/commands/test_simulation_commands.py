@@ -41,8 +41,9 @@ def short_runs(monkeypatch: pytest.MonkeyPatch) -> list[float]:
 
 @pytest.fixture
 def broken_watchdog(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Disable the watchdog, in runs where nothing else can fence the primary."""
-    monkeypatch.setattr(HostWatchdog, "enforce", lambda _: None)
+    """Make the watchdog act only on its agent's request, in runs where nothing else can fence the primary."""
+    for timer in ("_schedule_deadline_check", "_schedule_poll"):
+        monkeypatch.setattr(HostWatchdog, timer, lambda _: None)
     monkeypatch.setattr(run, "draw", lambda seed, *_: watchdog_only_plan(seed))
     monkeypatch.setattr(search, "shrink", functools.partial(shrink, tries=6))
 

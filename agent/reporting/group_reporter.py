@@ -273,10 +273,10 @@ class GroupReporter:
         if writes.last_outage is None or not is_new_gap or has_new_leader or not view.node == writes.node == record.holder:
             return
         outage_s = observer_elapsed_s(*writes.last_outage)
-        wall_s = self._clock.wall_s()
+        ended_wall_s = self._clock.wall_s() - observer_elapsed_s(writes.last_outage[1], self._clock.now())
         node = view.node
         if outage_s >= MIN_RECORDED_OUTAGE_S:
-            times = wall_s - outage_s, wall_s, outage_s
+            times = ended_wall_s - outage_s, ended_wall_s, outage_s
             sentence = f"{kill_reason or self._outage_reason}{self.drill_note()}"
             entry = HistoryEntry(record.epoch, node, node, HistoryReason.BACK, *times, None, self._lost_bytes(view), sentence)
             self._start_history_write(entry.epoch, partial(append, self._coordinator, view.group.name, entry))

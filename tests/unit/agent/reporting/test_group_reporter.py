@@ -378,6 +378,20 @@ async def test_write_stall_is_recorded_when_it_ends_unless_it_was_brief(harness,
     assert all(entry.duration_s == pytest.approx(stall_s) for entry in entries)
 
 
+async def test_write_stall_that_is_recorded_late_keeps_its_time(harness):
+    """It cannot be recorded while the coordinator has no lease."""
+    view = leading_view()
+    for after_s, refusal in ((0.0, ""), (0.2, "the disk of /data is full"), (2.2, ""), (3.7, "")):
+        harness.clock.instant = at(100).after(after_s)
+        now = harness.clock.now()
+        observed = replace(renewed(view, now), service=replace(view.service, write_refusal=refusal, polled_at=now))
+        harness.reporter.watch.observe(observed, None, now, WALL_S)
+        if after_s != 2.2:
+            harness.reporter.on_decision(observed, decide(Memory(), observed, now), now)
+    (entry,) = await harness.history()
+    assert (entry.duration_s, harness.clock.wall_s() - entry.ended_wall_s) == pytest.approx((2.0, 1.5))
+
+
 @pytest.mark.parametrize("awaited", [("pg2", "?quorate nobody"), ("?quorate nobody",)])
 async def test_the_history_names_only_members_as_the_cause_of_waiting_commits(harness: Harness, awaited: tuple[str, ...]) -> None:
     """The wait ends with a change of the synchronous standby, during which the server briefly waits for a placeholder."""

@@ -14,6 +14,7 @@ from tests.bench.services import REDIS
 from tests.bench.testbed import LEADER, as_postgres
 from tests.lab import busy
 from tests.lab.engines.postgres import BUSY_SETTINGS
+from tests.lab.engines.redis import PORT as REDIS_PORT
 from tests.lab.engines.sentinel import start_redis
 from tests.lab.group_file import API_PORT
 from tests.lab.host import LabHost, disk_path
@@ -122,8 +123,11 @@ class BusyFloor(BusyQuorate):
         floor.switch_over(self.lab, primary, self.run_script)
 
 
-class LoneServer(BusyDriver):
-    """One server without standbys, a coordinator or a tool. The client still tries the addresses of all three hosts."""
+class WithoutTool(BusyDriver):
+    """One server without a coordinator or a tool. The client still tries the addresses of all three hosts.
+
+    Only a Redis whose client uses WAIT has replicas.
+    """
 
     def start(self) -> None:
         lab = self.lab
@@ -132,7 +136,10 @@ class LoneServer(BusyDriver):
             host.prepare({})
         busy.flush_data_disks(lab.members())
         self.boot(lab.hosts[LEADER])
-        eventually(lab.primary, WAIT_LIMIT_S, "the server has started")
+        for host in lab.members() if self.contender.is_sync else ():
+            if host.name != LEADER:
+                start_redis(host, "--replicaof", lab.hosts[LEADER].address, str(REDIS_PORT))
+        eventually(self.healthy_primary, WAIT_LIMIT_S, "the server has started")
         lab.start_client()
         self.fill_redis()
 
@@ -146,10 +153,13 @@ class LoneServer(BusyDriver):
         host.host.start_unit("postgres", [*as_postgres(), *command], host.directory / "postgres.log")
 
     def switch_over(self, primary: LabHost) -> None:
-        raise LabFailed(f"{primary.name} has no standby")
+        raise LabFailed(f"no tool runs on {primary.name}")
 
     def healthy_primary(self) -> LabHost | None:
-        return self.lab.primary()
+        primary = self.lab.primary()
+        if primary is None or not self.contender.is_sync:
+            return primary
+        return primary if self.lab.engine.has_all_standbys(primary, self.lab.members()) else None
 
 
 class BusyPatroni(BusyDriver):
@@ -206,7 +216,7 @@ DRIVERS: Mapping[Product, type[BusyDriver]] = {
     Product.QUORATE: BusyQuorate,
     Product.PATRONI: BusyPatroni,
     Product.FLOOR: BusyFloor,
-    Product.NONE: LoneServer,
+    Product.NONE: WithoutTool,
 }
 
 

@@ -249,6 +249,7 @@ TROUBLE_CONTENDERS = (
     ),
     *(CONTENDERS[name] for name in ("patroni-defaults-sync", "patroni-defaults")),
     *(Contender(Product.NONE, service, QuorateSettings(), is_tuned=False) for service in (POSTGRES, REDIS)),
+    Contender(Product.NONE, REDIS, QuorateSettings(), is_tuned=False, is_sync=True),
 )
 """The contenders in trouble that passes by itself."""
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import statistics
-import textwrap
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import PurePosixPath
 
@@ -15,7 +14,6 @@ from tests.bench.services import SERVICES
 
 OVERLOADED_CPU_SHARE = 0.9
 CHART = PurePosixPath("docs/images/failover-times.svg")
-LINE_CHARACTERS = 140
 BUSY_COLUMNS = dict(
     zip((contender.name for contender in BUSY_CONTENDERS), ("quorate", "Patroni", "Patroni, shortest timeouts"), strict=True)
 )
@@ -32,7 +30,7 @@ def headline(results: Published) -> str:
         "its default lease (`ttl` 5 s). [Measurements](docs/measurements.md#failover-of-a-busy-database) has the ranges and the method."
     )
     medians = _busy_table(by_cell(results.runs), BUSY_COLUMNS, lambda runs: table.format_seconds(table.median_s(runs), digits=1))
-    return f"{_paragraph(introduction)}\n{medians}"
+    return f"{table.paragraph(introduction)}\n{medians}"
 
 
 def busy_section(results: Published) -> str:
@@ -42,7 +40,7 @@ def busy_section(results: Published) -> str:
     others = [run for runs in peers for run in runs]
     introduction = (
         "Three hosts run Postgres with 1 GB of data, `fsync`, synchronous replication and 100 pgbench clients. quorate has the settings "
-        f"that `init` writes, with a `ttl` of 5 s. Each cell has the median (min-max) of {_runs_per_cell(cells)} with "
+        f"that `init` writes, with a `ttl` of 5 s. Each cell has the median (min-max) of {table.runs_per_cell(cells)} with "
         f"{_versions(results, ('quorate', 'Patroni', 'Postgres'))}. [tests/bench](../tests/bench/README.md#a-busy-database) has the "
         "command and the method. The time until all members are back counts from the return of the host or disk, if it was away."
     )
@@ -53,7 +51,7 @@ def busy_section(results: Published) -> str:
             ["acknowledged writes lost", *map(table.loss_cell, (own, others))],
         ],
     )
-    return "\n".join((_paragraph(introduction), busy_tables(cells, BUSY_COLUMNS), safety))
+    return "\n".join((table.paragraph(introduction), busy_tables(cells, BUSY_COLUMNS), safety))
 
 
 def busy_tables(cells: Cells, columns: Mapping[str, str]) -> str:
@@ -83,9 +81,11 @@ def comparison(results: Published) -> str:
     cells = by_cell(results.runs)
     tables = (f"### {service.title}\n\n{table.comparison(service, cells)}" for service in SERVICES)
     settings = table.markdown(["tool", "defaults", "tuned"], _settings())
-    sync = _paragraph("*Sync* adds `durability: sync` for quorate, and `synchronous_mode` for Patroni. The other rows are asynchronous.")
+    sync = table.paragraph(
+        "*Sync* adds `durability: sync` for quorate, and `synchronous_mode` for Patroni. The other rows are asynchronous."
+    )
     image = f'<img src="images/{CHART.name}" width="{chart.WIDTH_PX}" alt="Bar chart of the write downtime under each tool">\n'
-    return "\n".join((_paragraph(" ".join(_describe_conditions(results))), image, *tables, f"### Settings\n\n{settings}", sync))
+    return "\n".join((table.paragraph(" ".join(_describe_conditions(results))), image, *tables, f"### Settings\n\n{settings}", sync))
 
 
 def _describe_conditions(results: Published) -> Iterator[str]:
@@ -98,7 +98,7 @@ def _describe_conditions(results: Published) -> Iterator[str]:
     cpu_share = statistics.median(
         run.cpu_share for run in results.runs if run.cpu_share is not None and CONTENDERS[run.contender].runs_alone(run.fault)
     )
-    yield f"Each cell has {_runs_per_cell(by_cell(results.runs))}."
+    yield f"Each cell has {table.runs_per_cell(by_cell(results.runs))}."
     yield f"In the runs that ran alone, the cores were {100 * cpu_share:.0f} % busy before the fault, at the median."
     if cpu_share > OVERLOADED_CPU_SHARE:
         yield "The cores were overloaded, so short times include waiting for a CPU."
@@ -118,13 +118,3 @@ def _settings() -> Iterator[list[str]]:
             label = f"quorate ({service.title})" if product is Product.QUORATE else product.value
             yield [label, *(str(contender.settings) for contender in asynchronous if contender.product is product)]
     yield ["Consul, for quorate and Patroni", *dict.fromkeys(str(contender.consul) for contender in CONTENDERS.values())]
-
-
-def _runs_per_cell(cells: Cells) -> str:
-    fewest = min(map(len, cells.values()))
-    most = max(map(len, cells.values()))
-    return f"{fewest} to {most} runs" if fewest != most else f"{fewest} runs" if fewest > 1 else "one run"
-
-
-def _paragraph(text: str) -> str:
-    return textwrap.fill(text, LINE_CHARACTERS, break_long_words=False, break_on_hyphens=False) + "\n"

@@ -106,6 +106,7 @@ class PublishedTrouble:
 
 
 Cells = Mapping[tuple[str, Fault], Sequence[Run]]
+TroubleCells = Mapping[tuple[str, str], Sequence[TroubleRun]]
 
 
 def append_run(directory: Path, run: Run | TroubleRun) -> None:
@@ -131,6 +132,10 @@ def publish(results: Published | PublishedTrouble, file: Path = PUBLISHED) -> No
     file.write_text(f'{{"machine": {json.dumps(to_json(results.machine))}, "runs": [\n{runs}\n]}}\n', encoding="utf-8")
 
 
+def published_trouble() -> PublishedTrouble:
+    return loads(PublishedTrouble, PUBLISHED_TROUBLE.read_bytes())
+
+
 def published(file: Path = PUBLISHED) -> Published | None:
     return loads(Published, file.read_bytes()) if file.exists() else None
 
@@ -141,4 +146,13 @@ def by_cell(runs: Iterable[Run]) -> dict[tuple[str, Fault], list[Run]]:
     for run in runs:
         if run.is_valid:
             cells.setdefault((run.contender, run.fault), []).append(run)
+    return cells
+
+
+def by_trouble_cell(runs: Iterable[TroubleRun]) -> TroubleCells:
+    """Group the valid runs by contender and situation."""
+    cells: dict[tuple[str, str], list[TroubleRun]] = {}
+    for run in runs:
+        if run.blind_s <= MAX_BLIND_S:
+            cells.setdefault((run.contender, run.situation), []).append(run)
     return cells

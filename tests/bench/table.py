@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import math
 import statistics
+import textwrap
 from collections.abc import Iterable, Sequence
 
 from tests.bench.contenders import Contender, Product, contenders_of, matching_quorate
 from tests.bench.faults import COMPARED_FAULTS, Fault
-from tests.bench.results import MAX_REJOIN_S, Cells, Run
+from tests.bench.results import MAX_REJOIN_S, Cells, Run, TroubleCells
 from tests.bench.services import Service
 
 BOUND_S = 60.0
 """An outage that did not end was watched for longer than this."""
 NOT_MEASURED = "-"
+LINE_CHARACTERS = 140
 
 
 def downtimes_s(runs: Iterable[Run]) -> list[float]:
@@ -139,3 +141,13 @@ def median_and_range(values: Sequence[float], digits: int) -> str:
 
 def markdown(headings: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     return "".join(f"| {' | '.join(cells)} |\n" for cells in (headings, ["---"] * len(headings), *rows))
+
+
+def runs_per_cell(cells: Cells | TroubleCells) -> str:
+    fewest = min(map(len, cells.values()))
+    most = max(map(len, cells.values()))
+    return f"{fewest} to {most} runs" if fewest != most else f"{fewest} runs" if fewest > 1 else "one run"
+
+
+def paragraph(text: str) -> str:
+    return textwrap.fill(text, LINE_CHARACTERS, break_long_words=False, break_on_hyphens=False) + "\n"

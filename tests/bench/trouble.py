@@ -9,21 +9,20 @@ from __future__ import annotations
 import argparse
 import datetime as dt
 import itertools
-import math
 import random
-import statistics
 import subprocess
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from tests.bench import machine, parts, results, table
+from tests.bench import machine, parts, results, trouble_report
 from tests.bench.busy import SETTLE_S, SPARE_LABS, read_samples, wait_until
 from tests.bench.busy_drivers import BusyDriver, create_driver
 from tests.bench.contenders import TROUBLE_CONTENDERS, Contender, Product
-from tests.bench.results import MAX_REJOIN_S, TroubleRun
+from tests.bench.results import MAX_REJOIN_S, TroubleCells, TroubleRun
 from tests.bench.run import print_progress, sleep
+from tests.bench.services import REDIS
 from tests.bench.situations import DEFAULT_SITUATIONS, KINDS, Situation, Stage
 from tests.install.parts import cache_bin
 from tests.lab.lab import Lab
@@ -38,8 +37,6 @@ MIN_GAP_S = 1.0
 """A shorter pause between two rows is a slow commit, not downtime."""
 AFTERMATH_S = 12.0
 """How long a run goes on after the trouble. It covers Patroni's loop, and the delay of quorate's notifications."""
-
-Cells = Mapping[tuple[str, str], Sequence[TroubleRun]]
 
 
 def prepare(driver: BusyDriver, contender: Contender) -> Stage:
@@ -124,12 +121,8 @@ def run_lab(contender: Contender, situations: Sequence[Situation], scale: int, l
             driver.lab.save_logs(logs)
 
 
-def load_cells(options: argparse.Namespace) -> Cells:
-    cells: dict[tuple[str, str], list[TroubleRun]] = {}
-    for entry in results.load_runs_of(TroubleRun, options.folder):
-        if entry.scale == options.scale and entry.blind_s <= results.MAX_BLIND_S:
-            cells.setdefault((entry.contender, entry.situation), []).append(entry)
-    return cells
+def load_cells(options: argparse.Namespace) -> TroubleCells:
+    return results.by_trouble_cell(entry for entry in results.load_runs_of(TroubleRun, options.folder) if entry.scale == options.scale)
 
 
 def missing_situations(contender: Contender, options: argparse.Namespace) -> list[Situation]:
@@ -150,39 +143,12 @@ def measure(contenders: Sequence[Contender], options: argparse.Namespace) -> Non
                     print_progress(str(result))
 
 
-def format_table(cells: Cells, contenders: Sequence[Contender], situations: Sequence[Situation]) -> str:
-    """Return a row for each cell. Times are medians with their range, and counts are totals, so that no bad run is hidden."""
-
-    def times(values: Sequence[float | None]) -> str:
-        if not (known := sorted(value for value in values if value is not None)):
-            return table.NOT_MEASURED
-        median, least, most = (table.format_seconds(value, 1) for value in (statistics.median(known), known[0], known[-1]))
-        return median if least == most else f"{median} ({least}-{most})"
-
-    def total(values: Sequence[int | None]) -> str:
-        return table.NOT_MEASURED if None in values else str(sum(filter(None, values)))
-
-    rows = [
-        [
-            *(situation.description, contender.name, str(len(runs))),
-            times([entry.downtime_s if entry.recovered else math.inf for entry in runs]),
-            times([entry.after_coordinator_s for entry in runs]),
-            *(total([getattr(entry, name) for entry in runs]) for name in ("was_killed", "failovers", "lost", "pages")),
-            f"{sum(entry.overlap_s for entry in runs):g}",
-        ]
-        for situation, contender in itertools.product(situations, contenders)
-        if (runs := cells.get((contender.name, situation.name)))
-    ]
-    figures = ["downtime in s", "after the coordinator, in s", "runs with a kill", "failovers", "lost rows", "pages", "split brain in s"]
-    return table.markdown(["situation", "contender", "runs", *figures], rows)
-
-
 def select_contenders(options: argparse.Namespace) -> list[Contender]:
-    """Replication does not apply without a tool, and only quorate runs on etcd."""
+    """Postgres without a tool has no replication, and only quorate runs on etcd."""
 
     def is_selected(contender: Contender) -> bool:
         values = {"tool": contender.product.value.lower(), "engine": contender.service.engine}
-        if contender.product is not Product.NONE:
+        if contender.product is not Product.NONE or contender.service is REDIS:
             values["durability"] = "sync" if contender.is_sync else "async"
         if contender.product is Product.QUORATE:
             values["coordinator"] = contender.coordinator
@@ -205,11 +171,13 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--scale", type=int, default=Busy().scale, help="the size of the database, in units of 16 MB (default 64)")
     parser.add_argument("--one-lab", action="store_true", help="perform all runs of a contender in one lab, which is quicker")
     parser.add_argument("--folder", type=Path, default=cache_bin().parent / "bench-runs" / "trouble", help="where the runs are saved")
-    parser.add_argument("--publish", action="store_true", help="store the selected cells in the repository, if none lacks runs")
+    parser.add_argument("--publish", action="store_true", help="store the folder's default cells in the repository")
     options = parser.parse_args()
     options.situation = list(dict.fromkeys(options.situation or DEFAULT_SITUATIONS))
     if options.runs < 1 or options.scale < 1:
         parser.error("--runs and --scale must be at least 1")
+    if options.publish and options.scale != Busy().scale:
+        parser.error("--publish needs the default --scale")
     if not any(entry.applies_to(contender) for entry in options.situation for contender in select_contenders(options)):
         parser.error("these options select no cell")
     return options
@@ -223,12 +191,12 @@ def main() -> int:
     with high_cpu_share():
         measure(contenders, options)
     cells = load_cells(options)
-    sys.stdout.write(format_table(cells, contenders, options.situation))
+    sys.stdout.write(trouble_report.details(cells, contenders, options.situation))
     if any(missing_situations(contender, options) for contender in contenders):
         print_progress(f"some cells have fewer than {options.runs} runs")
         return 1
     if options.publish:
-        keys = ((contender.name, situation.name) for situation in options.situation for contender in contenders)
+        keys = ((contender.name, situation.name) for situation in DEFAULT_SITUATIONS for contender in TROUBLE_CONTENDERS)
         runs = tuple(entry for key in keys for entry in cells.get(key, ()))
         results.publish(results.PublishedTrouble(machine.describe(), runs), results.PUBLISHED_TROUBLE)
     return 0

@@ -123,6 +123,8 @@ class HostWatchdog:
         if not self.is_working or self.state is None:
             return
         self.state = rules.expire(self.state, self.now())
+        if self._current_agent() is None:
+            self.state = rules.abandon_suspension(self.state)
         if self.state.latched:
             self._fence("its deadline passed")
         elif self.state.suspended_until is not None:

@@ -13,6 +13,7 @@ import struct
 import time
 from collections.abc import Callable
 
+from agent.watchdog.process import PidAndStartTime, start_ticks
 from agent.watchdog.protocol import MAX_REQUEST_BYTES, Malformed, Refused, Reply, Request, decode_request, encode
 
 MAX_CLIENTS = 16
@@ -74,7 +75,7 @@ class ControlSocket:
         self._poll.register(connection, select.POLLIN)
 
     def _admission_refusal(self, connection: socket.socket) -> Refused | None:
-        _, uid, _ = struct.unpack("3i", connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))
+        _, uid, _ = _peer_credentials(connection)
         if uid not in {0, os.geteuid()}:
             return Refused("forbidden", f"user {uid} is not allowed to connect to the watchdog of user {os.geteuid()}")
         if len(self._clients) >= MAX_CLIENTS:
@@ -127,3 +128,17 @@ def _drain(fd: int) -> None:
             pass
     except OSError:
         return
+
+
+def peer_process(client: socket.socket) -> PidAndStartTime | None:
+    """Return the process that made this connection, or None if it is not visible, as in another PID namespace."""
+    pid, _, _ = _peer_credentials(client)
+    try:
+        return pid, start_ticks(pid)
+    except OSError:
+        return None
+
+
+def _peer_credentials(connection: socket.socket) -> tuple[int, ...]:
+    """Return the peer's pid, uid and gid."""
+    return struct.unpack("3i", connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))

@@ -18,7 +18,7 @@ from agent.watchdog.disk_thread import DiskThread
 from agent.watchdog.evidence import is_in_production, is_postmaster_alive, is_writable, require_no_hidden_postgres
 from agent.watchdog.guarded_group import Fence, GuardedGroup, keepalive_objection, longest_lease_and_budget_ns
 from agent.watchdog.host import read_clocks
-from agent.watchdog.process import kill_once
+from agent.watchdog.process import PidAndStartTime, is_alive, kill_once
 from agent.watchdog.protocol import (
     MAX_GROUPS,
     Acknowledged,
@@ -213,11 +213,12 @@ class Guard:
         watch.longest_lease_ns = max(watch.longest_lease_ns if is_same_epoch else 0, rules.remaining_ns(deadline.at, read_clocks()))
         return Acknowledged(deadline.epoch, deadline.at.boot_ns, deadline.at.raw_ns, deadline.nonce)
 
-    def change_suspension(self, request: SuspensionRequest) -> Reply:
-        """Allow, begin or end a suspension."""
+    def change_suspension(self, request: SuspensionRequest, sender: PidAndStartTime | None) -> Reply:
+        """Allow, begin or end a suspension. No suspension outlives the agent process `sender`, if that is known."""
         watch = self._watches.get(request.group)
         if watch is None:
             return _refused(Refusal.UNKNOWN_GROUP)
+        watch.agent_process = sender
         if isinstance(request, Continue):
             return self._continue(request, watch)
         return self._suspend(request, watch) if isinstance(request, SuspendNow) else self._allow_suspension(request, watch)
@@ -356,6 +357,8 @@ class Guard:
         now = read_clocks()
         for group, watch in self._watches.items():
             watch.state = rules.expire(watch.state, now)
+            if watch.state.suspended_until is not None and watch.agent_process is not None and not is_alive(watch.agent_process):
+                watch.state = rules.abandon_suspension(watch.state)
             if watch.state.latched:
                 self._attempt_kill(group, watch, "the lease expired")
             elif watch.state.suspended_until is not None:

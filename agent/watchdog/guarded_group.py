@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from agent.watchdog.deadline import NANOSECONDS, GroupState, Moment, Target
+from agent.watchdog.process import PidAndStartTime
 from agent.watchdog.protocol import Fenced
 from agent.watchdog.suspension import Suspension
 
@@ -34,6 +35,8 @@ class GuardedGroup:
         self.fence: Fence | None = None
         self.suspension: Suspension | None = None
         self.spared_peers: tuple[str, ...] = ()
+        self.agent_process: PidAndStartTime | None = None
+        """The agent that has allowed the suspension. No other process would continue the service."""
         self.last_result = Fenced(0, 0)
         self.fence_count = 0
         self.last_fence_ms = 0.0

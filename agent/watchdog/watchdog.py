@@ -15,7 +15,7 @@ import time
 from types import FrameType
 
 from agent.watchdog import host
-from agent.watchdog.control_socket import ControlSocket
+from agent.watchdog.control_socket import ControlSocket, peer_process
 from agent.watchdog.deadline import NANOSECONDS, Moment, Refusal
 from agent.watchdog.deadline_file import DeadlineFile
 from agent.watchdog.device import Feeder
@@ -195,7 +195,7 @@ class Watchdog:
         if isinstance(request, HandOver):
             return self._guard.hand_over(request)
         if isinstance(request, SuspensionRequest):
-            return self._guard.change_suspension(request)
+            return self._guard.change_suspension(request, peer_process(client))
         if isinstance(request, FenceNow):
             return self._fence_now(client, request.group)
         if isinstance(request, UseDevice):

@@ -159,12 +159,12 @@ def only_the_witness_returns(scenario: Scenario) -> Script:
     yield from scenario.expect_other_primary(holder, "a suspended primary blocks the failover", within_s=EXTENSION_LIMIT_S + 10)
 
 
-@directed("agent-restarts-during-a-suspension", plan=default_plan(30.0))
-def agent_restarts_during_a_suspension(scenario: Scenario) -> Script:
-    """The agent of a suspended primary restarts."""
+@directed("agent-exits-during-a-suspension", plan=default_plan(30.0))
+def agent_exits_during_a_suspension(scenario: Scenario) -> Script:
+    """The agent of a suspended primary exits, and is restarted only later."""
     yield from _suspend_leader(scenario)
     holder, _, _ = scenario.hosts_by_role()
-    holder.kill_agent()
+    holder.kill_agent(restart_s=2.0)
     yield from _expect_down(scenario, holder, 1.0, "a server that no agent could continue stayed suspended")
 
 

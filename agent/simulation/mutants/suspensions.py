@@ -82,9 +82,9 @@ def suspension_blocks_a_failover() -> Patch:
     return patch_everywhere(suspension.is_blocking_others, lambda _: False)
 
 
-@mutant("suspension-outlives-its-agent", violates=PROGRESS, schedule="agent-restarts-during-a-suspension")
+@mutant("suspension-outlives-its-agent", violates=PROGRESS, schedule="agent-exits-during-a-suspension")
 def suspension_outlives_its_agent() -> Patch:
-    """A primary stays suspended after its agent has restarted."""
+    """A primary stays suspended after its agent has exited."""
     return patch_everywhere(deadline.abandon_suspension, lambda state: state)
 
 

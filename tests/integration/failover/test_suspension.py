@@ -287,12 +287,12 @@ def test_hardware_watchdog_is_fed_again_once_the_server_is_stopped(redis_server)
             "g", str(directory), directory.stat().st_uid, MAX_FENCE_BUDGET_S, (), TargetKind.NOTED, 1, deadline.boot_ns, deadline.raw_ns
         )
     )
-    guard.change_suspension(AllowSuspension("g", 1, LONG_S))
+    guard.change_suspension(AllowSuspension("g", 1, LONG_S), None)
     too_late = Moment(*(ns + int(2 * LONG_S * NANOSECONDS) for ns in read_clocks()))
     assert guard.keepalive_objection(too_late, NANOSECONDS)
-    assert guard.change_suspension(SuspendNow("g", 1)) == Done()
+    assert guard.change_suspension(SuspendNow("g", 1), None) == Done()
     assert guard.keepalive_objection(too_late, NANOSECONDS) == ""
-    assert guard.change_suspension(Continue("g", 1, deadline.boot_ns, deadline.raw_ns, "n")).epoch == 1
+    assert guard.change_suspension(Continue("g", 1, deadline.boot_ns, deadline.raw_ns, "n"), None).epoch == 1
     assert guard.keepalive_objection(too_late, NANOSECONDS)
 
 

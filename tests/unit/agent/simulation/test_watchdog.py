@@ -2,7 +2,6 @@ from __future__ import annotations
 
 import pytest
 
-from agent.decision.suspension import SUSPENSION_LIMIT_S
 from agent.decision.view import ServiceState
 from agent.simulation.host import Host
 from agent.simulation.world import World
@@ -24,30 +23,24 @@ def is_fenced(world: World, host: Host, within_s: float) -> bool:
     return host.database.state is ServiceState.DOWN
 
 
-def is_suspended(world: World, host: Host, within_s: float) -> bool:
-    world.run_until(world.now_s + within_s)
-    return host.database.is_suspended and host.database.has_closed_sockets
-
-
-def test_watchdog_without_an_agent_suspends_at_the_deadline_and_kills_at_the_limit() -> None:
+def test_watchdog_fences_when_the_deadline_passes_without_an_agent() -> None:
     world = healthy_world()
     leader = leader_of(world)
     leader.kill_agent(restart_s=None)
-    assert not is_suspended(world, leader, TTL_S - 1.2)
-    assert is_suspended(world, leader, 1.6)
+    assert not is_fenced(world, leader, TTL_S - 1.2)
+    assert is_fenced(world, leader, 1.6)
+    assert any("fenced by the watchdog" in line.sentence for line in world.trace)
     assert not leader.vip.is_assigned
-    assert is_suspended(world, leader, SUSPENSION_LIMIT_S - 2)
-    assert is_fenced(world, leader, 2.1)
 
 
-def test_frozen_watchdog_suspends_as_soon_as_it_is_thawed() -> None:
+def test_frozen_watchdog_fences_as_soon_as_it_is_thawed() -> None:
     world = healthy_world()
     leader = leader_of(world)
     leader.kill_agent(restart_s=None)
     leader.watchdog.is_frozen = True
-    assert not is_suspended(world, leader, TTL_S + 5)
+    assert not is_fenced(world, leader, TTL_S + 5)
     leader.watchdog.thaw()
-    assert is_suspended(world, leader, 0.1)
+    assert is_fenced(world, leader, 0.1)
 
 
 def test_restarted_watchdog_fences_at_the_deadline_of_its_predecessor() -> None:

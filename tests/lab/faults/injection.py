@@ -7,6 +7,8 @@ import signal
 import sys
 from collections.abc import Callable, Mapping
 
+from agent.operations.requests import REQUEST_TIMEOUT_S
+from agent.reporting.client_access import VERIFY_TIMEOUT_S
 from tests.lab.coordinators.server import Server
 from tests.lab.faults import storms
 from tests.lab.host import BACKEND, LabHost
@@ -15,8 +17,8 @@ from tests.lab.measurement.polling_connection import now_ns
 from tests.lab.network import LabFailed
 from tests.lab.steps import CLIENT, Fault, Role, Step
 
-COMMAND_TIMEOUT_S = 120.0
-"""Longer than the 60 s after which a command such as `switchover` gives up by itself."""
+COMMAND_TIMEOUT_S = REQUEST_TIMEOUT_S + VERIFY_TIMEOUT_S + 30.0
+"""Longer than the time after which a command such as `switchover` gives up by itself."""
 LOOPS_PER_CORE = 2
 SNAPSHOT = "coordinator.snapshot"
 

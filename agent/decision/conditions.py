@@ -184,6 +184,7 @@ def must_request_promises(ctx: Context) -> bool:
     if ctx.is_lease_paused and ctx.is_watchdog_disarmed:
         return False  # in a pause, a deadline matters only while the watchdog is still armed
     is_due = held_lease.last_round_at is None or holder_elapsed_s(held_lease.last_round_at, ctx.now) >= ctx.group.renew_s
+    is_due = is_due or suspension.is_renewed_since_last_round(ctx)
     return is_due and (is_renewal_late(ctx) or suspension.is_waiting(ctx)) and not safeguards.promotion_failure_cause(ctx)
 
 

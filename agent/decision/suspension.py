@@ -92,6 +92,14 @@ def has_heard_from_voters(ctx: Context) -> bool:
     return bound >= {*held_lease.record.voters, *ctx.group.voters} or (has_current_read and ctx.has_seen_other_voters)
 
 
+def is_renewed_since_last_round(ctx: Context) -> bool:
+    """Return whether a suspended leader has renewed its lease since its last failsafe round, so that the voters may now acknowledge."""
+    held_lease = ctx.held_lease
+    if held_lease is None or held_lease.confirmed_sent_at is None or held_lease.last_round_at is None:
+        return False
+    return is_waiting(ctx) and held_lease.confirmed_sent_at.boot_ns > held_lease.last_round_at.boot_ns
+
+
 def standbys_out_of_reach(ctx: Context) -> tuple[str, ...]:
     """Return the standbys for which commits were waiting before the suspension, while the coordinator is still unreachable.
 

@@ -32,6 +32,7 @@ from tests.lab.network import LabFailed
 from tests.lab.priority import high_cpu_share
 from tests.lab.scenario import Busy
 from tests.polling import WAIT_LIMIT_S, eventually
+from tests.tidy import generate
 
 MIN_GAP_S = 1.0
 """A shorter pause between two rows is a slow commit, not downtime."""
@@ -143,6 +144,16 @@ def measure(contenders: Sequence[Contender], options: argparse.Namespace) -> Non
                     print_progress(str(result))
 
 
+def publish(cells: TroubleCells, runs: int) -> None:
+    """Store the default cells that have enough runs, keep the other published ones, and update the README and the manual."""
+    complete = {key: entries for key, entries in cells.items() if len(entries) >= runs}
+    merged = {**results.by_trouble_cell(results.published_trouble().runs), **complete}
+    keys = ((contender.name, situation.name) for situation in DEFAULT_SITUATIONS for contender in TROUBLE_CONTENDERS)
+    published = tuple(entry for key in keys for entry in merged.get(key, ()))
+    results.publish(results.PublishedTrouble(machine.describe(), published), results.PUBLISHED_TROUBLE)
+    generate.main()
+
+
 def select_contenders(options: argparse.Namespace) -> list[Contender]:
     """Postgres without a tool has no replication, and only quorate runs on etcd."""
 
@@ -171,7 +182,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--scale", type=int, default=Busy().scale, help="the size of the database, in units of 16 MB (default 64)")
     parser.add_argument("--one-lab", action="store_true", help="perform all runs of a contender in one lab, which is quicker")
     parser.add_argument("--folder", type=Path, default=cache_bin().parent / "bench-runs" / "trouble", help="where the runs are saved")
-    parser.add_argument("--publish", action="store_true", help="store the folder's default cells in the repository")
+    parser.add_argument("--publish", action="store_true", help="update the README and the manual with the folder's cells")
     options = parser.parse_args()
     options.situation = list(dict.fromkeys(options.situation or DEFAULT_SITUATIONS))
     if options.runs < 1 or options.scale < 1:
@@ -196,9 +207,7 @@ def main() -> int:
         print_progress(f"some cells have fewer than {options.runs} runs")
         return 1
     if options.publish:
-        keys = ((contender.name, situation.name) for situation in DEFAULT_SITUATIONS for contender in TROUBLE_CONTENDERS)
-        runs = tuple(entry for key in keys for entry in cells.get(key, ()))
-        results.publish(results.PublishedTrouble(machine.describe(), runs), results.PUBLISHED_TROUBLE)
+        publish(cells, options.runs)
     return 0
 
 

@@ -34,7 +34,7 @@ from agent.reporting.metric_table import TABLE as METRICS
 from checks.base import AnyCheck, Level
 from checks.loading import known_kinds, load_kind
 from checks.measuring import describe
-from tests.bench import report, results
+from tests.bench import report, results, trouble_report
 from tests.tidy.rule_table import update_page
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -206,6 +206,9 @@ def files() -> Mapping[str, str]:
     if (published := results.published(results.PUBLISHED_BUSY)) is not None:
         parts["README.md"] = {"failover-times": report.headline(published)}
         parts.setdefault("docs/measurements.md", {})["busy"] = report.busy_section(published)
+    trouble = results.published_trouble()
+    parts.setdefault("README.md", {})["passing-trouble"] = trouble_report.headline(trouble)
+    parts.setdefault("docs/measurements.md", {})["passing-trouble"] = trouble_report.section(trouble)
     texts = {path: (ROOT / path).read_text(encoding="utf-8") for path in parts}
     for path, sections in parts.items():
         for name, part in sections.items():

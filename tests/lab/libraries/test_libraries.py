@@ -56,7 +56,7 @@ def inject(lab: Lab, fault: str, applications: Applications, clients: int) -> di
         "switchover": lambda: shell(lab, "quorate switchover main --yes"),
         "crash": leader.kill_service,
         "dead host": leader.crash,
-        "frozen agent": lambda: leader.freeze("agent"),
+        "partition": lambda: lab.network.partition([leader.name], lab.hosts),
     }[fault]()
     eventually(lambda: lab.is_taken_over(leader.name))
     applications.wait_until_working(clients)
@@ -80,7 +80,7 @@ def postgres_applications(lab):
 @pytest.mark.parametrize("fence", ["auto", ["seal", "watchdog"]], ids=["with the kernel fence", "without it"])
 @pytest.mark.parametrize(("kind", "clients"), [("postgres", 18), ("redis", 6), ("sentinel", SENTINEL_CLIENTS)])
 def test_no_library_waits_for_a_suspended_primary_that_was_replaced(kind, clients, fence):
-    """Its agent is frozen, so nothing tells it of the new leader, and it stays suspended for as long as it may.
+    """It is cut off from the other members, so nothing tells it of the new leader, and it stays suspended.
 
     The kernel fence hides the end of a connection, after a kill too. Without a VIP, a client that only listens needs its own timeout.
     """
@@ -89,7 +89,7 @@ def test_no_library_waits_for_a_suspended_primary_that_was_replaced(kind, client
         arguments = ["sentinel", "192.0.2.12,192.0.2.13,192.0.2.11", "mymaster"] if kind == "sentinel" else [kind]
         directory = lab.directory / "apps"
         applications = postgres_applications(lab) if kind == "postgres" else Applications(lab.client.host, directory, arguments, {})
-        reactions_s = inject(lab, "frozen agent", applications, clients)
+        reactions_s = inject(lab, "partition", applications, clients)
         assert "suspended main" in (lab.hosts["h1"].directory / "watchdog.log").read_text()
         listeners = {name for name in reactions_s if ":" in name and (kind, fence) == ("sentinel", "auto")}
         assert {name for name, at_s in reactions_s.items() if at_s > HANG_S} <= listeners

@@ -276,6 +276,19 @@ def must_stop_for_bootstrap(ctx: Context) -> bool:
     return not ctx.is_busy(StopService.resource) and ctx.may_try(StopService)
 
 
+def must_stop_for_resume(ctx: Context) -> bool:
+    """Return whether the leader of a paused group must stop its primary, because it has lost its lease.
+
+    Only the holder of a lease can end the pause, and a lease is reacquired only with a service that is not writable.
+    """
+    if not is_paused(ctx) or ctx.held_lease is not None or ctx.state is not ServiceState.PRIMARY or not ctx.has_seen_other_voters:
+        return False
+    if not ctx.is_record_from_this_boot and not ctx.has_takeover_wait_elapsed:
+        return False
+    is_possible = not safeguards.takeover_blockers(ctx, assumes_read_only=True) and not safeguards.resume_refusal(ctx)
+    return is_possible and ctx.may_try(StopService)
+
+
 def must_fence_stray_primary(ctx: Context) -> bool:
     """Return whether the service is writable without a lease in a group that has, or may have, one. It could be a second primary."""
     return is_writable_without_lease(ctx) and not _may_predate_group(ctx)

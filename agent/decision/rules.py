@@ -242,6 +242,12 @@ TABLE: tuple[Rule, ...] = (
         order_rules.prepare_service,
     ),
     _service(
+        "stop-for-resume",
+        "A resume was requested, and the paused leader has lost its lease. Stop the primary cleanly, so that the lease can be reacquired.",
+        conditions.must_stop_for_resume,
+        command_builders.stop("the lease was lost during the pause", immediate=True),
+    ),
+    _service(
         "finish-shutdown",
         "A shutdown that the agent did not request has not ended in time. Stop the service cleanly, so that it can be started again.",
         stuck_shutdown.must_stop,

@@ -106,7 +106,7 @@ def lease_remaining_s(ctx: Context) -> float:
     return 0.0 if ctx.deadline is None else remaining_s(ctx.deadline, ctx.now)
 
 
-def takeover_blockers(ctx: Context) -> tuple[str, ...]:
+def takeover_blockers(ctx: Context, *, assumes_read_only: bool = False) -> tuple[str, ...]:
     """Return every reason why this node must not try to take over the recorded lease.
 
     Its view of the lease must be current and trustworthy. No failsafe acknowledgement or veto may protect the old leader. The local service
@@ -127,7 +127,7 @@ def takeover_blockers(ctx: Context) -> tuple[str, ...]:
         (ctx.is_promised_to_holder and not ctx.is_holder_by_record, "this node's failsafe acknowledgement to the leader has not expired"),
         (bool(ctx.vetoes), "a former primary still accepts writes"),
         (bool(ctx.debts_to_confirm) and not ctx.is_proven_fenced, "the local service has not been fenced since the forced takeover"),
-        (ctx.may_be_writable, f"the local service is {ctx.state.value}"),
+        (ctx.may_be_writable and not assumes_read_only, f"the local service is {ctx.state.value}"),
         (ctx.diverged is not None, "the local data has diverged"),
         (bool(missing_fences_for_promotion(ctx)), f"required fencing is not available: {', '.join(missing_fences_for_promotion(ctx))}"),
     ]

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from agent.decision.view import IntentKind
 from agent.simulation.consul import Interception
 from agent.simulation.directed.scenario import Scenario, Script, writes_heartbeat
 from agent.simulation.directed.schedule import default_plan, directed
+from agent.simulation.engines import EngineName, with_engine
 from agent.simulation.host import Host
+from agent.simulation.plan import Plan
 
 
 def _partition_from_consul_for(scenario: Scenario, host: Host, length_s: float) -> Script:
@@ -62,3 +66,28 @@ def resumed_with_a_hung_primary(scenario: Scenario) -> Script:
     yield 3.0
     scenario.submit_request(IntentKind.RESUME)
     yield from scenario.expect_other_primary(holder, "the pause did not end while the primary was unresponsive", within_s=15.0)
+
+
+def _service_runs_everywhere(seed: int) -> Plan:
+    return replace(with_engine(default_plan(60.0)(seed), EngineName.SERVICE), runs_everywhere=True, has_vip=True)
+
+
+@directed("resumed-without-the-lease", plan=_service_runs_everywhere)
+def resumed_without_the_lease(scenario: Scenario) -> Script:
+    """The leader's agent dies after a pause commits and before its watchdog is disarmed, and returns after the deadline.
+
+    The watchdog has removed only the VIP, so the service still counts as active.
+    """
+    yield from scenario.wait_until_stable()
+    holder, _, _ = scenario.hosts_by_role()
+    scenario.submit_request(IntentKind.PAUSE)
+    yield from scenario.wait_until(lambda: scenario.record is not None and scenario.record.paused)
+    holder.kill_agent(restart_s=10.0)
+    yield 12.0
+    scenario.submit_request(IntentKind.RESUME)
+
+    def has_resumed() -> bool:
+        return scenario.record is not None and not scenario.record.paused and scenario.world.is_healthy()
+
+    yield from scenario.wait_until(has_resumed)
+    scenario.expect(has_resumed(), "progress-after-heal", "the pause did not end")

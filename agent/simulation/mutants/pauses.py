@@ -44,3 +44,9 @@ def no_failsafe_in_a_pause() -> Patch:
 def only_a_poll_shows_the_seal() -> Patch:
     """A resume waits for a server that does not respond to report that it is sealed."""
     return patch_everywhere(safeguards.is_sealed, lambda ctx: ctx.view.service.sealed)
+
+
+@mutant("lost-lease-blocks-the-resume", violates="progress-after-heal", schedule="resumed-without-the-lease")
+def lost_lease_blocks_the_resume() -> Patch:
+    """A paused leader without its lease leaves its primary running, and so can neither reacquire the lease nor end the pause."""
+    return replace_rule_commands("stop-for-resume", command_builders.no_commands)

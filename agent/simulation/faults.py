@@ -72,7 +72,12 @@ def hold_up_shutdown(_: World, host: Host, __: FaultEvent) -> None:
 
 
 def foreign_start(world: World, host: Host, _: FaultEvent) -> None:
-    """Start the service outside the agent, as systemd, Docker or an operator might."""
+    """Start the service outside the agent, as systemd, Docker or an operator might.
+
+    A plain service has no seal, so nothing fences it between a boot and the agent's start (docs/safety.md).
+    """
+    if world.plan.spec.engine == "service" and world.plan.has_kernel_layer and not host.port.is_installed:
+        return
     if host.is_member and host.is_up and (host.database.sealed or world.plan.has_kernel_layer):
         host.start_service()
         world.invariants.check_writers()

@@ -45,6 +45,7 @@ class Host(Machine):
         super().__init__(scheduler, name, clocks, scheduler.plan.spec)
         self._surroundings = surroundings
         self.agent_starts = 0
+        self.was_watchdog_frozen_at_agent_start = False
         self.disk = StateDisk()
         self.port = SimulatedPort(self)
         self.vip = HostVip(self)
@@ -158,6 +159,7 @@ class Host(Machine):
     def start_agent(self) -> None:
         if self.agent is None and self.is_up and not self.agent_stays_dead:
             self.agent_starts += 1
+            self.was_watchdog_frozen_at_agent_start = self.watchdog.is_frozen
             self.agent = self._surroundings.new_agent(self)
             self.scheduler.log_event(self.name, "agent.started", f"start {self.agent_starts}")
             self.agent.start()

@@ -181,7 +181,7 @@ class Invariants:
 
     def on_fence(self, host: Host, cause: str) -> None:
         """Check that the agent or the watchdog, which is about to kill the service, does not do so during a pause."""
-        if host is self._paused_leader() and host.database.is_running:
+        if host is self._paused_leader() and host.database.is_running and not _cannot_confirm_a_pause(host):
             self._cluster.fail("pause-disarms", f"{host.name} was {cause} during a pause")
 
     def _paused_leader(self) -> Host | None:
@@ -335,3 +335,11 @@ class Invariants:
 
 def _epoch_of(requester: AgentProcess) -> int:
     return requester.runtime_state.held_lease.epoch if requester.runtime_state.held_lease is not None else 0
+
+
+def _cannot_confirm_a_pause(host: Host) -> bool:
+    """Return whether the agent has heard from neither its watchdog nor the coordinator since it started (docs/safety.md)."""
+    if host.agent is None or not host.was_watchdog_frozen_at_agent_start:
+        return False
+    runtime_state = host.agent.runtime_state
+    return runtime_state.observed_times.last_read_at is None and not runtime_state.fences.paused

@@ -131,7 +131,7 @@ SIMPLIFICATIONS: tuple[Callable[[Plan], Plan], ...] = (
     lambda plan: replace(plan, action_failures=0.0),
     lambda plan: replace(plan, slow_promotions=False),
     lambda plan: replace(plan, slow_fences=False),
-    lambda plan: replace(plan, has_vip=False),
+    lambda plan: replace(plan, has_vip=plan.runs_everywhere),  # such a service has no other way to serve
     lambda plan: plan if plan.clusters else replace(plan, consul_apart=False),
 )
 """The changes that make a world easier to understand."""

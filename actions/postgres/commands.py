@@ -19,7 +19,9 @@ from types import MappingProxyType
 from actions.base import ActionError
 from actions.command import run_command
 from actions.instance import Login
+from actions.postgres.files import major_version
 from actions.postgres.instance import PostgresInstance
+from agent.toolkit.clients.postgres_sessions import OWN, startup_options
 from agent.toolkit.files import open_descriptor
 from agent.toolkit.system.program import Credentials, Tail, credentials_of_user
 from agent.toolkit.threads import in_thread
@@ -117,6 +119,15 @@ def program_environment(login: Login | None) -> Mapping[str, str]:
     }
     password = {} if login is None or login.password is None else {"PGPASSWORD": login.password}
     return {**inherited, "LC_ALL": "C", **password}
+
+
+async def session_variables(instance: PostgresInstance) -> Mapping[str, str]:
+    """Return the variables for a program that logs in for quorate. A server must not get them, or its own connections would."""
+    try:
+        server_version = await in_thread(major_version, instance.data_dir) * 10_000
+    except (OSError, ValueError):
+        server_version = 0
+    return {"PGOPTIONS": startup_options({**OWN, "default_transaction_read_only": "off"}, server_version)}
 
 
 def _owners_environment(os_user: str | None, environment: Mapping[str, str]) -> dict[str, str]:

@@ -19,7 +19,7 @@ from typing import Any
 from actions.base import ActionError
 from actions.postgres import files
 from actions.postgres.archive_history import Backup, History, history_name
-from actions.postgres.commands import OUTPUT_LIMIT_BYTES, ProgramResult, program_environment, run_as_owner
+from actions.postgres.commands import OUTPUT_LIMIT_BYTES, ProgramResult, program_environment, run_as_owner, session_variables
 from actions.postgres.instance import PostgresInstance, parse_lsn
 from actions.postgres.pgbackrest_config import Config, Problem, example, read_config
 from actions.postgres.process import kill_leftovers
@@ -171,7 +171,8 @@ class Stanza:
         self, arguments: tuple[str, ...], timeout_s: float, output: Tail | None = None, log_level: str = "off"
     ) -> ProgramResult:
         logging = (f"--log-level-console={log_level}", "--log-level-stderr=error")
-        return await run_as_owner(self.instance, self.command(*logging, *arguments), timeout_s, output=output)
+        environment = {**program_environment(None), **await session_variables(self.instance)}
+        return await run_as_owner(self.instance, self.command(*logging, *arguments), timeout_s, environment, output)
 
     def _checked_output(self, result: ProgramResult) -> str:
         if result.code == LOCKED_CODE:

@@ -31,7 +31,7 @@ from actions.ownership import set_path_owner
 from actions.postgres import external_directories, files, replaced_data, saved_files
 from actions.postgres.action import PostgresAction
 from actions.postgres.archive_gaps import COPY_LABEL
-from actions.postgres.commands import OUTPUT_LIMIT_BYTES, ProgramResult, run
+from actions.postgres.commands import OUTPUT_LIMIT_BYTES, ProgramResult, run, session_variables
 from actions.postgres.instance import SLOT_PREFIX, PostgresInstance, Upstream, slot_name
 from actions.postgres.lifecycle import Start, Stop, standby_settings
 from actions.postgres.misplaced_data import refuse_nested_cluster
@@ -199,7 +199,10 @@ class Rewind(_Rejoin):
         source = f"--source-server={instance.remote_conninfo(self.upstream, self._login, instance.database)}"
         try:
             arguments = ["-D", str(data_dir), source, "--no-ensure-shutdown", "--progress", *await self._archive_options()]
-            result = await run(instance, "pg_rewind", *arguments, timeout_s=math.inf, login=self._login, output=output)
+            variables = await session_variables(instance)
+            result = await run(
+                instance, "pg_rewind", *arguments, timeout_s=math.inf, login=self._login, output=output, extra_environment=variables
+            )
             if result.code != 0:
                 raise ActionError(f"pg_rewind failed: {result.error_line} (the source is {self.upstream.node})")
         except BaseException:

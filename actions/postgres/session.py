@@ -18,20 +18,20 @@ from psycopg.sql import Composed
 from actions.base import ActionError, ActionTimeout
 from actions.instance import Login
 from actions.postgres.instance import PostgresInstance, Upstream
-from agent.toolkit.clients.postgres_queries import connect, run_bounded
+from agent.toolkit.clients.postgres_queries import open_session, run_bounded
+from agent.toolkit.clients.postgres_sessions import OWN, SUPERUSER, WRITING, Settings
 
 Connection = psycopg.AsyncConnection[TupleRow]
 T = TypeVar("T")
-
-_LOCAL_COMMIT = "-c synchronous_commit=local"
-"""The admin session never waits for a standby to acknowledge."""
 
 
 class PostgresSession:
     """The persistent admin session. One task uses it at a time; the others wait. `async with` closes it at the end of the block."""
 
-    def __init__(self, instance: PostgresInstance) -> None:
+    def __init__(self, instance: PostgresInstance, settings: Settings = WRITING) -> None:
         self._instance = instance
+        timeout_ms = round(max(1.0, instance.query_timeout_s) * 1000)
+        self._settings = {**settings, "synchronous_commit": "local", "statement_timeout": str(timeout_ms)}  # it waits for no standby
         self._connection: Connection | None = None
         self._connect_lock = asyncio.Lock()
 
@@ -52,11 +52,10 @@ class PostgresSession:
             return self._connection
 
     async def _open(self, timeout_s: float) -> Connection:
-        options = f"{_LOCAL_COMMIT} -c statement_timeout={round(max(1.0, self._instance.query_timeout_s) * 1000)}"
         conninfo = self._instance.local_conninfo
         try:
             async with asyncio.timeout(timeout_s):
-                return await _connect(conninfo, self._instance.admin, options=options)
+                return await open_session(conninfo, self._settings, password=self._instance.admin.password)
         except TimeoutError:
             raise ActionTimeout(f"Postgres on port {self._instance.port} did not respond within {timeout_s:g} s") from None
         except psycopg.Error as error:
@@ -114,14 +113,6 @@ async def query_once(instance: PostgresInstance, query: LiteralString, parameter
         return await session.rows(query, parameters)
 
 
-async def _connect(conninfo: str, login: Login, **parameters: str) -> Connection:
-    """Open a connection. psycopg's own cancellation is safe here, because no query has been sent yet.
-
-    The client encoding is set because a SQL_ASCII cluster would otherwise return bytes.
-    """
-    return await connect(conninfo, client_encoding="UTF8", password=login.password, **parameters)
-
-
 @asynccontextmanager
 async def upstream_connection(
     instance: PostgresInstance, upstream: Upstream, login: Login, timeout_s: float | None = None, *, replication: bool = False
@@ -132,7 +123,8 @@ async def upstream_connection(
     try:
         async with asyncio.timeout(timeout_s):
             conninfo = instance.remote_conninfo(upstream, login, None if replication else instance.database)
-            connection = await _connect(conninfo, login, **({"replication": "true"} if replication else {}))
+            settings = {} if replication else OWN  # no role's settings apply to a physical WAL sender
+            connection = await open_session(conninfo, settings, password=login.password, replication="true" if replication else None)
     except TimeoutError:
         raise ActionTimeout(f"{server} did not respond within {timeout_s:g} s") from None
     except psycopg.Error as error:
@@ -145,7 +137,7 @@ async def upstream_connection(
 
 async def local_replication_connection(instance: PostgresInstance) -> Connection:
     """Connect the admin role to a WAL sender. With a database, that needs no rule of its own in pg_hba.conf. The caller sets a deadline."""
-    return await _connect(instance.local_conninfo, instance.admin, replication="database")
+    return await open_session(instance.local_conninfo, SUPERUSER, password=instance.admin.password, replication="database")
 
 
 async def fetch(connection: Connection, query: LiteralString | Composed, parameters: Sequence[object] = ()) -> list[TupleRow]:

@@ -34,6 +34,7 @@ from actions.postgres.restore_target import Target
 from actions.postgres.server_log import start_error
 from actions.postgres.session import PostgresSession, error_summary
 from actions.relocation import delete, make_directory
+from agent.toolkit.clients.postgres_sessions import SUPERUSER
 from agent.toolkit.polling import Polling
 from agent.toolkit.text import format_lsn, size_text
 from agent.toolkit.threads import in_thread
@@ -228,8 +229,12 @@ class Stage:
         await in_thread(delete, self.directory)
 
     def session(self, database: str | None = None, timeout_s: float = 30.0) -> PostgresSession:
-        database = database or self.instance.database
-        return PostgresSession(replace(self.instance, socket_dir=self.socket_dir, database=database, query_timeout_s=timeout_s))
+        """Return a read-only session. It keeps the database's search_path, because it also runs the user's queries."""
+        instance = replace(
+            self.instance, socket_dir=self.socket_dir, database=database or self.instance.database, query_timeout_s=timeout_s
+        )
+        settings = {name: value for name, value in SUPERUSER.items() if name != "search_path"}
+        return PostgresSession(instance, {**settings, "default_transaction_read_only": "on"})
 
     async def rows(
         self, statement: LiteralString, parameters: Sequence[object] = (), *, database: str | None = None, timeout_s: float = 60.0

@@ -46,7 +46,7 @@ async def _run(stage: Stage, progress: Callable[[str, float | None], None], prog
 
     output = Tail(commands.OUTPUT_LIMIT_BYTES, report)
     progress(f"reading the restored copy with {program}", 0.0)
-    environment = {"PGOPTIONS": "-c default_transaction_read_only=off"}
+    environment = await commands.session_variables(stage.instance)
     result = await commands.run(
         stage.instance, program, *arguments, "--progress", timeout_s=TIMEOUT_S, output=output, extra_environment=environment
     )

@@ -16,6 +16,7 @@ import psycopg
 from agent.configuration.section import NAME_PATTERN
 from agent.setup.import_result import ImportResult, Keys, name_for_host
 from agent.setup.postgres_safety import put_synchronous
+from agent.toolkit.clients.postgres_sessions import WRITING, setup_sql
 from agent.toolkit.errors import QuorateError
 from agent.watchdog.process_access import inspect
 
@@ -82,7 +83,7 @@ def session(server: RunningPostgres, database: str = "postgres") -> Iterator[psy
         finally:
             os.seteuid(original_euid)
         with connection:
-            connection.execute(f"SET statement_timeout = '{QUERY_TIMEOUT_S}s'")
+            connection.execute(setup_sql({**WRITING, "statement_timeout": f"{QUERY_TIMEOUT_S}s"}, connection.info.server_version).encode())
             try:
                 yield connection
             except psycopg.Error as error:

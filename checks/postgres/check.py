@@ -17,12 +17,13 @@ from typing import Annotated, ClassVar
 
 from pydantic import AfterValidator, Field, SecretStr, model_validator
 
+from agent.toolkit.clients.postgres_sessions import bounded_sql
 from agent.toolkit.option_types import Duration, Size
 from agent.toolkit.text import pluralise, size_text
 from checks.base import CheckOptions, Level, Result, Status
 from checks.findings import Cause, Finding, conclude, degraded, extend, healthy, joined, unhealthy
 from checks.network import ProbeFailed, Progress, Reason, TargetCheck, unless_untestable
-from checks.postgres.client import Connection, Target, accepts_new_connections, bounded_sql, parse_target, query_value
+from checks.postgres.client import Connection, Target, accepts_new_connections, parse_target, query_value
 from checks.postgres.facts import USABLE_CONNECTIONS_SQL, PostgresFacts, ReceiverFacts
 from checks.postgres.maintenance import maintenance_findings
 from checks.postgres.pool import PooledConnection

@@ -24,7 +24,8 @@ from psycopg.errors import error_from_result
 from psycopg.pq.abc import PGconn, PGresult
 from pydantic import SecretStr
 
-from agent.toolkit.clients.postgres_queries import shut_down_socket
+from agent.toolkit.clients.postgres_queries import set_up_session, shut_down_socket
+from agent.toolkit.clients.postgres_sessions import Settings
 from agent.toolkit.connections import first_reachable
 from agent.toolkit.resolver import is_address
 from agent.toolkit.text import clean
@@ -67,13 +68,15 @@ class Target:
     """The StartupMessage that a client sends first, without TLS."""
     forces_utf8: bool = True
     """Otherwise the session has the server's client_encoding, and a SQL_ASCII database (the C locale's default) returns bytes."""
+    settings: tuple[tuple[str, str], ...] = ()
+    """What is set after the login. A user's check has none, because it may go through a pooler."""
 
     @property
     def is_socket(self) -> bool:
         return self.host.startswith(("/", "@"))
 
 
-def parse_target(dsn: str, password: SecretStr | None = None) -> Target:
+def parse_target(dsn: str, password: SecretStr | None = None, *, session: Settings | None = None) -> Target:
     """Parse a libpq connection string that names one host. The ValueError for an invalid one does not repeat the string."""
     try:
         parameters = {key: str(value) for key, value in conninfo_to_dict(dsn).items() if value is not None}
@@ -96,7 +99,9 @@ def parse_target(dsn: str, password: SecretStr | None = None) -> Target:
     settings = {"gssencmode": "disable", "fallback_application_name": "quorate", **parameters, "host": host, "port": port}
     secret = password or (SecretStr(inline) if inline else None)
     name = f"Postgres at {host}" + (f" (port {port})" if host.startswith("/") else f":{port}")
-    return Target(make_conninfo("", **settings), name, host, int(port), secret, _startup_packet(parameters))
+    return Target(
+        make_conninfo("", **settings), name, host, int(port), secret, _startup_packet(parameters), settings=(*(session or {}).items(),)
+    )
 
 
 def _startup_packet(parameters: Mapping[str, str]) -> bytes:
@@ -129,9 +134,13 @@ async def _connect_once(target: Target, address: str | None, progress: Progress)
     if target.password is not None:
         extra["password"] = target.password.get_secret_value()
     try:
-        return await log_in(make_conninfo(target.conninfo, **extra), progress)
+        connection = await log_in(make_conninfo(target.conninfo, **extra), progress)
     except psycopg.Error as error:
         raise (await _explain_connect(error, target, address)).error from None
+    try:
+        return await set_up_session(connection, dict(target.settings))
+    except psycopg.Error as error:
+        raise explain_query(error, target.name).error from None
 
 
 async def query_value(connection: Connection, sql: str, target_name: str) -> Any:
@@ -174,14 +183,6 @@ async def _next_result(server: PGconn) -> PGresult | None:
         await _wait_for_socket(server.socket, is_reading=True)
         server.consume_input()
     return server.get_result()
-
-
-def bounded_sql(sql: str, timeout_s: float) -> str:
-    """Prefix `sql` with a statement_timeout, so that no backend keeps running after the client has gone.
-
-    The limit ends with the query's transaction, because a pooler may pass the session on to another client.
-    """
-    return f"SET LOCAL statement_timeout = {max(1, round(timeout_s * 1000))}; {sql}"
 
 
 # ------------------------------------------------------------------ failure classification

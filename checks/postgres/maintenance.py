@@ -11,9 +11,10 @@ from typing import Literal
 
 from pydantic import TypeAdapter
 
+from agent.toolkit.clients.postgres_sessions import bounded_sql
 from agent.toolkit.text import clean, size_text
 from checks.findings import Cause, Finding, degraded
-from checks.postgres.client import Connection, bounded_sql
+from checks.postgres.client import Connection
 from checks.postgres.facts import USABLE_CONNECTIONS_SQL, query_json
 
 ARCHIVE_LATE_S = 30.0

@@ -10,11 +10,12 @@ from typing import Any
 import psycopg
 
 from agent.toolkit.clients.postgres_queries import run_bounded
+from agent.toolkit.clients.postgres_sessions import local_timeout_sql
 from agent.toolkit.text import clean
 from checks.base import Measurement, Unit
 from checks.findings import Cause, Finding, healthy, unhealthy, unknown
 from checks.network import Failure, Progress, Reason
-from checks.postgres.client import Connection, bounded_sql, explain_query
+from checks.postgres.client import Connection, explain_query
 from checks.thresholds import Thresholds, ValueFacts
 
 QUERY_VALUE: Measurement[ValueFacts] = Measurement("query_value", Unit.NONE, "The result of `query`.", lambda f: f.value, title="query")
@@ -52,8 +53,12 @@ async def run_query(
 
 
 async def fetch_read_only(connection: Connection, query: str, timeout_s: float) -> list[tuple[Any, ...]]:
-    """Return up to two rows. The cursor keeps the rest on the server, and accepts no statement but a query."""
-    await connection.execute(f"BEGIN READ ONLY; {bounded_sql('', timeout_s)}".encode(), prepare=False)
+    """Return up to two rows. The cursor keeps the rest on the server, and accepts no statement but a query.
+
+    The session keeps its settings, except for what a standby or psycopg cannot work with.
+    """
+    begin = f"BEGIN ISOLATION LEVEL READ COMMITTED READ ONLY; SET LOCAL intervalstyle = postgres; {local_timeout_sql(timeout_s)}"
+    await connection.execute(begin.encode(), prepare=False)
     try:
         # Binary results need the extended protocol, in which the server refuses a second statement.
         await connection.execute(f"DECLARE quorate_check NO SCROLL CURSOR FOR {query}".encode(), prepare=False, binary=True)

@@ -12,9 +12,10 @@ from typing import TypeVar
 
 from pydantic import TypeAdapter
 
+from agent.toolkit.clients.postgres_sessions import bounded_sql
 from checks.base import Measurement, Unit
 from checks.network import ProbeFailed, Progress, Reason
-from checks.postgres.client import Connection, bounded_sql
+from checks.postgres.client import Connection
 from checks.postgres.facts import FACTS_SQL, USABLE_CONNECTIONS_SQL, PostgresFacts, query_json
 from checks.postgres.maintenance import MAINTENANCE_SQL, MAX_TRANSACTION_AGE, MaintenanceFacts
 

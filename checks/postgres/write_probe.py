@@ -5,9 +5,10 @@ from __future__ import annotations
 import asyncio
 from dataclasses import dataclass
 
+from agent.toolkit.clients.postgres_sessions import bounded_sql
 from checks.base import RunLog
 from checks.network import MAY_STILL_SERVE, Failure, LastKnownResolver, ProbeFailed, Progress, Reason, timeout_failure
-from checks.postgres.client import Connection, Target, bounded_sql, query_value, requests_password
+from checks.postgres.client import Connection, Target, query_value, requests_password
 from checks.postgres.pool import PooledConnection
 
 _IN_RECOVERY = "SELECT pg_is_in_recovery()"

@@ -17,25 +17,23 @@ from psycopg import sql
 from actions.base import ActionTimeout
 from actions.postgres.instance import PostgresInstance
 from actions.postgres.session import Connection, PostgresSession, error_summary, fetch, with_deadline
-from agent.toolkit.clients.postgres_queries import connect
+from agent.toolkit.clients.postgres_queries import open_session
+from agent.toolkit.clients.postgres_sessions import SUPERUSER
 from agent.toolkit.polling import Polling
 from agent.toolkit.text import clean
 
 SESSION_TIMEOUT_S = 2.0
 MAX_COLLATIONS = 50
-_IDLE_TIMEOUT_VERSION = 140000
 _DATABASE_COLLATION_VERSION = 150000
 _DEFAULT_COLLATION_OID = 100
-_OPTIONS = (
-    "-c search_path=pg_catalog -c role=none -c session_preload_libraries= -c local_preload_libraries= -c jit=off"
-    " -c statement_timeout=1s -c log_min_messages=error"
-)
-"""These override what the owner of a database may have set. The last keeps a collation mismatch from being logged at each login."""
+_OPTIONS = "-c session_preload_libraries= -c local_preload_libraries="
+_SETTINGS = {**SUPERUSER, "statement_timeout": "1s", "idle_session_timeout": "2s"}
+"""The server ends the session even if the agent is frozen."""
 _HOST_ERROR = re.compile(r"LC_COLLATE|LC_CTYPE|pg_tblspc/|U_[A-Z_]+_ERROR")
 """What Postgres names, in any language, if a locale or a tablespace is missing. A failed login has no SQLSTATE."""
 
 _SERVER_QUERY = """
-SELECT pg_postmaster_start_time()::text, current_setting('server_version_num')::int,
+SELECT pg_postmaster_start_time()::text,
     ARRAY(SELECT datname::text FROM pg_database WHERE datallowconn AND datconnlimit <> -2 ORDER BY oid DESC)
 """
 _NEEDS_QUERY = """
@@ -49,8 +47,10 @@ SELECT ARRAY(
 """
 _COLLATIONS_QUERY = """
 SELECT c.oid, nspname, collname, collversion FROM pg_collation AS c JOIN pg_namespace AS n ON n.oid = collnamespace
-WHERE c.oid IN (SELECT refobjid FROM pg_depend WHERE refclassid = 'pg_collation'::regclass) AND collversion IS NOT NULL LIMIT %s
+WHERE collversion IS NOT NULL AND c.oid IN (
+    SELECT refobjid FROM pg_depend WHERE refclassid = 'pg_collation'::regclass UNION SELECT unnest(indcollation) FROM pg_index) LIMIT %s
 """
+"""pg_depend lacks the built-in collations, such as `unicode`."""
 _DEFAULT_COLLATION_QUERY = """
 SELECT datcollversion, pg_database_collation_actual_version(oid) FROM pg_database WHERE datname = current_database()
 """
@@ -117,24 +117,24 @@ class Databases:
     async def refresh(self, budget_s: float, count: int | None) -> None:
         """Examine the new and outdated databases, one faulty one, and `count` others in turn. Raises ActionError and psycopg.Error."""
         async with PostgresSession(self._instance) as session:
-            ((started, version, names),) = await session.rows(_SERVER_QUERY)
+            ((started, names),) = await session.rows(_SERVER_QUERY)
             existing = set(names)
             self.known = {name: database for name, database in self.known.items() if name in existing}
             self.outdated = existing if started != self._started else (self.outdated & existing) | (existing - self.known.keys())
             self._started = started
             faulty = [name for name in self.known if self._is_faulty(name)]
             due = [*faulty[:1], *(name for name in names if name in self.outdated), *list(self.known)[:count]]
-            await self._examine_within(budget_s, dict.fromkeys(due), version)
+            await self._examine_within(budget_s, dict.fromkeys(due))
             await self._read_packages(session)
             if faulty and not self._is_faulty(faulty[0]):  # the others have probably been repaired too
                 self.outdated.update(filter(self._is_faulty, faulty))
 
-    async def _examine_within(self, budget_s: float, names: Iterable[str], version: int) -> None:
+    async def _examine_within(self, budget_s: float, names: Iterable[str]) -> None:
         remaining = iter(names)
         async for _ in Polling(budget_s, 0):
             if (name := next(remaining, None)) is None:
                 return
-            found = await _examine(self._instance, name, version)
+            found = await _examine(self._instance, name)
             last = self.known.pop(name, found)
             self.known[name] = replace(last, untested_reason=found.untested_reason) if found.untested_reason else found
             self.outdated.discard(name)
@@ -149,12 +149,11 @@ def _numbers(version: str) -> list[int]:
     return [int(number) for number in re.findall(r"[0-9]{1,9}", version)]
 
 
-async def _examine(instance: PostgresInstance, name: str, version: int) -> Database:
-    options = _OPTIONS + (" -c idle_session_timeout=2s" if version >= _IDLE_TIMEOUT_VERSION else "")  # for a frozen agent
+async def _examine(instance: PostgresInstance, name: str) -> Database:
     try:
         async with asyncio.timeout(SESSION_TIMEOUT_S):
             password = instance.admin.password
-            connection = await connect(instance.local_conninfo, dbname=name, options=options, password=password, client_encoding="UTF8")
+            connection = await open_session(instance.local_conninfo, _SETTINGS, dbname=name, options=_OPTIONS, password=password)
             try:
                 return await with_deadline(connection, _read(connection), SESSION_TIMEOUT_S)
             finally:

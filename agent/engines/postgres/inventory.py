@@ -17,6 +17,7 @@ from actions.postgres.managed_files import BEGIN, END
 from actions.postgres.minimum_settings import MINIMUM_SETTING_LABELS
 from agent.decision.settings import conceal, with_settings
 from agent.decision.view import Inventory, RuleTraits
+from agent.toolkit.clients.postgres_sessions import with_server_values
 from checks.postgres.client import Connection
 from checks.postgres.facts import query_json
 
@@ -106,7 +107,7 @@ async def read_inventory(connection: Connection, timeout_s: float, read_minimums
     if pending:
         unchanged = await query_json(connection, _UNCHANGED_BY_A_RESTART, timeout_s, "Postgres", _NAMES)
         pending = [name for name in pending if name not in unchanged]
-    values = await query_json(connection, _SETTINGS, timeout_s, "Postgres", _VALUES)
+    values = await query_json(connection, with_server_values(_SETTINGS, version), timeout_s, "Postgres", _VALUES)
     lowered = []
     for name, running, is_raised, configured in await query_json(connection, _MINIMUM_SETTINGS, timeout_s, "Postgres", _MINIMUMS):
         if is_raised:  # Postgres does not flag it, because the command line overrides the files

@@ -19,6 +19,7 @@ from agent.engines.contract import SettingsRefused
 from agent.engines.postgres.probe import declines_tls
 from agent.engines.postgres.reader import target_of
 from agent.engines.postgres.wanted_settings import WantedSettings
+from agent.toolkit.clients.postgres_sessions import with_server_values
 from agent.toolkit.threads import in_thread
 from checks.base import RunLog
 from checks.network import Progress
@@ -48,7 +49,7 @@ _VALUES_TYPE = TypeAdapter(dict[str, tuple[str | None, bool, str | None]])
 async def _read(instance: PostgresInstance, sql: str, result_type: TypeAdapter[T]) -> T:
     """Raises ProbeFailed and TimeoutError, as do the functions below."""
     async with asyncio.timeout(TIMEOUT_S), await connect(target_of(instance), Progress(RunLog())) as connection:
-        return await query_json(connection, sql, TIMEOUT_S, "Postgres", result_type)
+        return await query_json(connection, with_server_values(sql, connection.info.server_version), TIMEOUT_S, "Postgres", result_type)
 
 
 async def require_loaded(

@@ -17,6 +17,7 @@ from agent.configuration.model import Configuration
 from agent.configuration.secrets import read_login
 from agent.configuration.sections.instances import Login
 from agent.engines.instances import login_of
+from agent.toolkit.clients.postgres_sessions import OWN
 from agent.toolkit.connections import abort
 from agent.toolkit.resolver import addresses_of
 from agent.toolkit.threads import in_thread
@@ -43,7 +44,7 @@ class PostgresProbe:
             address = configuration.nodes[name].address
             conninfo = make_conninfo("", host=address, port=instance.port, user=user, dbname=instance.database)
             dsn = make_conninfo(conninfo, **({} if tls is None else tls.parameters))
-            self._targets[name] = parse_target(dsn), instance.monitor
+            self._targets[name] = parse_target(dsn, session=OWN), instance.monitor
 
     async def probe_writable(self, node: str, timeout_s: float) -> tuple[bool | None, str]:
         """Return whether the member accepts writes, and a message.
@@ -78,7 +79,7 @@ class LoginTarget:
 
 def login_target(member: str, credentials: Credentials, purpose: str, conninfo: str) -> LoginTarget:
     """Build the target of a login test. `conninfo` must not contain the password."""
-    return LoginTarget(member, credentials, purpose, parse_target(conninfo))
+    return LoginTarget(member, credentials, purpose, parse_target(conninfo, session=None if purpose == "replication" else OWN))
 
 
 def monitor_logins(configuration: Configuration, group: str) -> Iterator[LoginTarget]:

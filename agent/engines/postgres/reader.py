@@ -39,6 +39,7 @@ from agent.engines.postgres.last_commit import LastCommit
 from agent.engines.postgres.new_connections import NewConnections
 from agent.engines.postgres.server_files import ServerFiles, find_postmaster, is_wal_written_between, read_files
 from agent.engines.postgres.streams import UNKNOWN, Streams
+from agent.toolkit.clients.postgres_sessions import SUPERUSER
 from agent.toolkit.clock import Clock, SystemClock
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.text import size_text
@@ -503,7 +504,7 @@ def _describe_restore(target: str) -> str:
 def target_of(instance: PostgresInstance) -> Target:
     """Return the connection target for sessions that only read: the admin role on the local socket."""
     password = None if instance.admin.password is None else SecretStr(instance.admin.password)
-    return parse_target(instance.local_conninfo, password)
+    return parse_target(instance.local_conninfo, password, session=SUPERUSER)
 
 
 def parse_sync_names(setting: str) -> tuple[str, ...]:

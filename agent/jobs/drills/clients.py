@@ -11,6 +11,7 @@ from agent.configuration.model import Configuration
 from agent.configuration.redis_tls import redis_context
 from agent.configuration.secrets import read_login
 from agent.configuration.sections.client import Client
+from agent.toolkit.clients.postgres_sessions import OWN, startup_options
 from agent.toolkit.security.secrets import current_secret
 from agent.toolkit.security.tls_options import TlsOptions
 
@@ -53,7 +54,8 @@ def _postgres_member(configuration: Configuration, group: str, name: str) -> Ser
     instance = postgres_of(configuration.groups[group], name)
     user, password = read_login(instance.monitor)
     conninfo = make_conninfo("", host=configuration.nodes[name].address, port=instance.port, user=user, dbname=instance.database)
-    return servers_of(make_conninfo(conninfo, **({} if instance.tls is None else instance.tls.parameters)), password)[0]
+    options = startup_options({**OWN, "search_path": "public", "default_transaction_read_only": "off"}, 0)
+    return servers_of(make_conninfo(conninfo, options=options, **({} if instance.tls is None else instance.tls.parameters)), password)[0]
 
 
 def _redis_member(configuration: Configuration, group: str, name: str) -> Server:

@@ -16,6 +16,7 @@ from agent.configuration.sections.client import Client
 from agent.preconditions.client.connection import Answer, Connection, Host
 from agent.preconditions.definition import Context
 from agent.toolkit.clients.postgres_queries import run_bounded
+from agent.toolkit.clients.postgres_sessions import READ_COMMITTED
 from agent.toolkit.files import open_regular
 from agent.toolkit.system.linux import memory_file
 from checks.base import CheckOptions
@@ -27,7 +28,10 @@ from checks.secret_file import secret_of
 
 MAX_FILE_BYTES = 16 << 20
 _FILE_PARAMETERS = ("sslrootcert", "sslcert", "sslkey", "sslcrl", "passfile")
-_IDENTITY_SQL = "SELECT ARRAY[pg_is_in_recovery()::text, extract(epoch FROM pg_postmaster_start_time())::text, pg_backend_pid()::text]"
+_IDENTITY_SQL = (
+    f"{READ_COMMITTED}; "  # noqa: S608 - a constant
+    "SELECT ARRAY[pg_is_in_recovery()::text, extract(epoch FROM pg_postmaster_start_time())::text, pg_backend_pid()::text]"
+)
 _POSITION_SQL = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END - '0/0'"
 _CLASSES_IN_RECOVERY = ("0A", "25", "40", "55", "57")
 """The SQLSTATE classes of what a standby cannot run, of conflicts with its replay, and of timeouts, as with a cold cache."""

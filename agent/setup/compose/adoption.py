@@ -20,6 +20,7 @@ from agent.setup.compose.databases import is_postgres, postgres_user
 from agent.setup.compose.group import MEMBER_DROPS, NETWORK, ROLES, Adoption, sidecar_of
 from agent.setup.compose.override import SIDECAR
 from agent.setup.compose.project import Mount, Project, Service, defining_file, mapping, resolve
+from agent.toolkit.clients.postgres_sessions import WRITING, setup_sql
 from agent.toolkit.errors import QuorateError, UsageError
 
 NETWORKS = ("192.0.2", "198.51.100", "203.0.113")
@@ -68,7 +69,7 @@ class Container:
 
     def sql(self, script: str, port: int | None = None) -> str:
         options = ("-v", "ON_ERROR_STOP=1", "-U", self.superuser, "-d", "postgres", *(() if port is None else ("-p", str(port))))
-        return self.run("psql", "-XAtqw", *options, stdin=script).strip()
+        return self.run("psql", "-XAtqw", *options, stdin=f"{setup_sql(WRITING, 0)};\n{script}").strip()
 
 
 def inspect(project: Project, name: str, coordinator: str = "consul") -> Inspection:

@@ -15,6 +15,7 @@ from typing import Any, TypeVar
 import psycopg
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
+from agent.toolkit.clients.postgres_sessions import Settings, setup_sql
 from agent.toolkit.resolver import UnresolvedName, addresses_of
 from agent.toolkit.waiting import discard_error, wait_for_future
 
@@ -36,6 +37,22 @@ async def connect(conninfo: str = "", **parameters: str | int | None) -> psycopg
             raise psycopg.OperationalError(str(error)) from None
         options |= {"host": ",".join(host for _ in addresses), "hostaddr": ",".join(addresses)}
     return await psycopg.AsyncConnection.connect(make_conninfo("", **options), autocommit=True, prepare_threshold=None)
+
+
+async def open_session(conninfo: str, settings: Settings, **parameters: str | int | None) -> psycopg.AsyncConnection[Any]:
+    """Like `connect`, for one of quorate's own sessions. Without the client encoding, a SQL_ASCII cluster would return bytes."""
+    return await set_up_session(await connect(conninfo, client_encoding="UTF8", **parameters), settings)
+
+
+async def set_up_session(connection: psycopg.AsyncConnection[Any], settings: Settings) -> psycopg.AsyncConnection[Any]:
+    """Fix the settings of a new session, or close it. Raises psycopg.Error. The caller enforces the deadline."""
+    try:
+        if settings:
+            await run_bounded(connection, connection.execute(setup_sql(settings, connection.info.server_version).encode()))
+    except BaseException:
+        await connection.close()
+        raise
+    return connection
 
 
 async def run_bounded(connection: psycopg.AsyncConnection[Any], operation: Coroutine[Any, Any, T], timeout_s: float | None = None) -> T:

@@ -17,10 +17,11 @@ import pytest
 import trustme
 from pydantic import SecretStr
 
+from agent.toolkit.clients.postgres_sessions import bounded_sql
 from checks.base import Level, Result, RunLog, Status
 from checks.network import ProbeFailed, Progress, Reason
 from checks.postgres.check import PostgresCheck, PostgresOptions
-from checks.postgres.client import Connection, Target, bounded_sql, connect, parse_target, query_value
+from checks.postgres.client import Connection, Target, connect, parse_target, query_value
 from checks.postgres.facts import PostgresFacts, read_facts
 from checks.postgres.write_probe import Writable, WriteProbe
 from tests.polling import WAIT_LIMIT_S, eventually, eventually_async

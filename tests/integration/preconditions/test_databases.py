@@ -69,6 +69,14 @@ async def test_collation_mismatch_names_its_indexes_and_an_older_package_is_foun
     assert "xx_XX" in (await examined(postgres)).known["postgres"].error
 
 
+async def test_outdated_index_on_a_built_in_collation_is_found(postgres) -> None:
+    """pg_depend lacks such a collation, which the test imitates on any version."""
+    postgres.psql("CREATE COLLATION own (provider = icu, locale = 'de'); CREATE TABLE t (name text COLLATE own UNIQUE)")
+    postgres.psql("DELETE FROM pg_depend WHERE refclassid = 'pg_collation'::regclass")
+    postgres.psql("UPDATE pg_collation SET collversion = '1.0' WHERE collname = 'own'")
+    assert [found.indexes for found in (await examined(postgres)).known["postgres"].mismatches] == [("public.t_name_key",)]
+
+
 async def test_databases_take_turns_and_a_rejected_login_is_no_fault(postgres) -> None:
     for name in "abc":
         postgres.psql(f"CREATE DATABASE {name} TEMPLATE postgres")

@@ -33,8 +33,8 @@ MIN_REPLICAS = "min-replicas-to-write"
 TIMEOUT_S = 5.0
 MAX_USERS = 100
 MAX_PASSWORDS = 4
-DATA_FORMATS = {"redis": {(5, 0): 9, (7, 0): 10, (7, 2): 11, (7, 4): 12, (8, 6): 13, (8, 8): 14}, "valkey": {(7, 2): 11, (9, 0): 80}}
-"""The first release that writes each version of the RDB format."""
+DATA_FORMATS = {(5, 0): 9, (7, 0): 10, (7, 2): 11, (7, 4): 12, (8, 6): 13, (8, 8): 14}
+"""The first release of Redis that writes each version of the RDB format. Valkey sends an older replica the format that it can load."""
 IGNORED_RULES = frozenset({"sanitize-payload", "skip-sanitize-payload", "resetchannels", "alldbs"})
 """Whether Redis lists these depends on its version, and on how the user was created."""
 
@@ -67,7 +67,7 @@ def _with_info(inventory: Inventory, info: str) -> Inventory:
         ("maxclients", int(fields.get("connected_clients", 0))),
         ("databases", max((int(name[2:]) for name in fields if re.fullmatch(r"db\d+", name)), default=0)),
     )
-    data_format = max((number for first, number in DATA_FORMATS[product].items() if first <= version), default=0)
+    data_format = max((number for first, number in DATA_FORMATS.items() if product == "redis" and first <= version), default=0)
     return replace(inventory, usage=usage, server_version=version, data_format=data_format)
 
 

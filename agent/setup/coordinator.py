@@ -93,11 +93,15 @@ def server_addresses(addresses: Mapping[str, str], option: str) -> dict[str, str
     count = min(len(addresses) - 1 + len(addresses) % 2, MAX_SERVERS)  # an even count tolerates no more failures than one less
     if count < 3:
         raise UsageError(f"{option} requires at least three hosts; add the others with --member or --witness")
-    servers = dict([*addresses.items()][:count])
+    return require_ip_addresses(dict([*addresses.items()][:count]), option)
+
+
+def require_ip_addresses(servers: Mapping[str, str], option: str) -> dict[str, str]:
+    """Return the servers. Raises UsageError if one has a host name."""
     for name, address in servers.items():
         try:
             ip_address(address)
         except ValueError:
             found = f"the host name {address}" if address else "no address"
             raise UsageError(f"{option} requires IP addresses, but {name} has {found}") from None
-    return servers
+    return dict(servers)

@@ -13,6 +13,7 @@ until_it() { until "$@" > /dev/null 2>&1; do sleep 0.5; done; }
 network() {
     case $1 in postgres | sentinel) return ;; esac
     cat > /etc/consul.d/consul.hcl <<END
+data_dir = "/opt/consul"
 server = true
 bootstrap_expect = 3
 retry_join = ["192.0.2.11", "192.0.2.12", "192.0.2.13"]

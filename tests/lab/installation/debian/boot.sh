@@ -22,9 +22,11 @@ if [ ! -e etc/lab-host ]; then
     ln -s /dev/null etc/systemd/system/console-getty.service
     install -m 755 "$CONSUL" usr/bin/consul
     install -m 644 "$CONSUL_UNIT" usr/lib/systemd/system/consul.service
-    mkdir etc/consul.d
-    echo 'disable_update_check = true' > etc/consul.d/offline.hcl
-    chroot . useradd --system consul
+    mkdir etc/consul.d opt/consul
+    echo 'data_dir = "/opt/consul"' > etc/consul.d/consul.hcl
+    echo CHECKPOINT_DISABLE=1 > etc/consul.d/consul.env  # the package's is empty; this keeps Consul from looking for updates
+    chroot . useradd --system --user-group consul
+    chroot . chown -R consul: etc/consul.d opt/consul
 fi
 hostname "$FULL_NAME"
 

@@ -14,12 +14,13 @@ def first_hosts(count: int) -> dict[str, str]:
 
 
 @pytest.mark.parametrize(("hosts", "servers"), [(3, 3), (4, 3), (5, 5), (6, 5), (8, 5)])
-def test_consul_server_count_is_odd_and_at_most_five(hosts: int, servers: int) -> None:
+def test_every_host_is_a_server_and_a_majority_forms_the_cluster(hosts: int, servers: int) -> None:
     text = consul_configuration(first_hosts(hosts))
     assert f"bootstrap_expect = {servers}\n" in text
     joined = re.search(r"^retry_join\s*= (.*)$", text, re.MULTILINE)
     assert joined is not None
-    assert json.loads(joined[1]) == [*HOSTS.values()][:servers]
+    assert json.loads(joined[1]) == [*HOSTS.values()][:hosts]
+    assert f"^({'|'.join(first_hosts(hosts).values())})" in text
 
 
 def test_replacing_an_address_in_the_text_gives_the_file_for_the_new_host() -> None:

@@ -29,14 +29,20 @@ from checks.network import ProbeFailed, Progress, Reason, TargetCheck
 _CHECK_NUMBERS = count(1)
 PROGRAM = """\
 import json, os, sys
-path, test_file = sys.argv[1:]
+path, test_file, must_exist = sys.argv[1:]
 result = {}
 try:
+    while not must_exist:
+        try:
+            os.lstat(path)
+            break
+        except FileNotFoundError:
+            path, test_file = os.path.dirname(path), ""
     stats = os.statvfs(path)
     result = {"mounted": os.path.ismount(path), "blocks": [stats.f_bavail, stats.f_blocks, stats.f_frsize]}
     result["inodes"] = [stats.f_favail, stats.f_files]
     if test_file:
-        print(json.dumps(result), flush=True)
+        print(json.dumps(result | {"writes": True}), flush=True)
         file = os.path.join(path, test_file)
         if os.path.lexists(file):
             os.unlink(file)
@@ -69,6 +75,8 @@ class StorageOptions(DefaultLevelOptions):
     """The mount point, or a directory on the file system."""
     mounted: bool = True
     """Require `path` to be a mount point."""
+    must_exist: bool = True
+    """If false, the nearest parent directory stands in for a missing `path`. It is false by default for a member's data directory."""
     writes: bool = True
     """readiness: test a write, with a small file that is removed at once. A check without `level` does so only if this key is set."""
     degraded_below_percent: Percent = 10.0
@@ -119,6 +127,7 @@ shared-files:
   level: deep
   path: /srv/shared
   mounted: true                        # require path to be a mount point
+  must_exist: true                     # false: test the nearest parent directory while path is missing
   writes: true                         # readiness: test a write, with a small file that is removed at once
   degraded_below_percent: 10           # deep: degraded if less space or fewer inodes are free
   unhealthy_below_percent: 3
@@ -151,7 +160,7 @@ shared-files:
         options = self.options
         progress.enter("accessing the file system")
         process = self._last_process = await asyncio.create_subprocess_exec(
-            *(sys.executable, "-I", "-S", "-c", PROGRAM, str(options.path), test_file),
+            *(sys.executable, "-I", "-S", "-c", PROGRAM, str(options.path), test_file, "yes" if options.must_exist else ""),
             stdin=asyncio.subprocess.DEVNULL,
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.DEVNULL,
@@ -162,7 +171,7 @@ shared-files:
             output: dict[str, object] = json.loads(await process.stdout.readline() or b"{}")
             if options.has_default_level:
                 progress.trigger_status = self._evaluate(output, _parse_facts(output), Level.LIVENESS).status
-            if test_file and "error" not in output:
+            if output.pop("writes", False):
                 self._last_writer = process
                 output = json.loads(await process.stdout.readline() or b"{}")
             await process.wait()

@@ -261,6 +261,7 @@ checks:                                # health checks by name; each has a type,
     level: deep
     path: /srv/shared
     mounted: true                        # require path to be a mount point
+    must_exist: true                     # false: test the nearest parent directory while path is missing
     writes: true                         # readiness: test a write, with a small file that is removed at once
     degraded_below_percent: 10           # deep: degraded if less space or fewer inodes are free
     unhealthy_below_percent: 3
@@ -364,6 +365,7 @@ groups:                                # failover groups, each with one lease an
       #first: dfw                      # with coordination.consul.sites: the site in which the group is bootstrapped
       #sync_standby: same_site         # with one Consul cluster: same_site, or other_site to lose no write with a site
       #failover_delay: 1m              # with one Consul cluster: how long other sites wait before they take an expired lease
+    member_checks: []                  # any of alive, deep, disk and wal: checks of each Postgres or Redis member, named NODE-GROUP-KIND
     #client:                           # the connection that applications use; tested through its route, and against every candidate
       #dsn: host=db.example.test dbname=app user=app   # Postgres
       #query: SELECT 1 FROM orders LIMIT 1   # Postgres; read-only, and its result is ignored
@@ -669,6 +671,7 @@ groups:                                # failover groups, each with one lease an
       #logical_slots: ignore           # failover: logical slots with the option `failover` survive a failover (Postgres 17, sync)
       parameters: {}                   # Postgres settings, such as {shared_buffers: 2GB}; a member's are added to these
       pg_hba: []                       # rules at the top of pg_hba.conf, such as ["host app app 192.0.2.0/24 scram-sha-256"]
+      admit_nodes: false               # keep rules there that admit quorate's roles from the group's nodes; pg_hba implies it
       durability_exceptions:           # what weakens durability on purpose, and so does not make the group unhealthy
         roles: []                      # roles that may have their own synchronous_commit
         databases: []                  # databases that may have their own synchronous_commit

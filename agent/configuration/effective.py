@@ -20,7 +20,7 @@ ConfigTree = dict[str, Tree]
 def effective_configuration(configuration: Configuration) -> ConfigTree:
     """Return the configuration as a tree of plain values with the file's own keys.
 
-    Each member shows its merged engine settings, so the group's engine section is omitted.
+    Each member shows its merged engine settings, so the group's engine section is omitted. So is `member_checks`, whose checks are shown.
     """
     tree = _dump(configuration)
     tree["checks"] = {name: _check_tree(entry, configuration.defaults) for name, entry in configuration.checks.items()}
@@ -47,7 +47,13 @@ def _group_tree(group: Group, *, has_two_clusters: bool) -> ConfigTree:
     sites: ConfigTree = {"sites": {"first": group.sites.first}} if group.sites is not None and has_two_clusters else {}
     postgres_only_keys = set() if group.engine == "postgres" else {*POSTGRES_KEYS}
     backups: ConfigTree = {} if group.backups is None else {"backups": _without(postgres_only_keys, _dump(group.backups))}
-    return {**_without({group.engine, *inapplicable_keys}, _dump(group)), "members": members, **sites, **backups, **_drills_tree(group)}
+    return {
+        **_without({group.engine, "member_checks", *inapplicable_keys}, _dump(group)),
+        "members": members,
+        **sites,
+        **backups,
+        **_drills_tree(group),
+    }
 
 
 def _drills_tree(group: Group) -> ConfigTree:

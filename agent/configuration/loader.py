@@ -11,11 +11,13 @@ import hashlib
 import os
 import stat
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 from pathlib import Path
 
 from agent.configuration.check_kinds import with_default_levels
 from agent.configuration.coordinator_defaults import with_coordinator_defaults
 from agent.configuration.group_spec import coordinator_sites
+from agent.configuration.member_checks import with_member_checks
 from agent.configuration.model import Configuration
 from agent.configuration.parsing.document import Document, Problem, Tree, UnreadableDocument, dotted_path, read_document
 from agent.configuration.parsing.document import Path as Place
@@ -59,15 +61,16 @@ def _parse_and_validate(
         document = read_document(text, environment)
     except UnreadableDocument as error:
         raise ConfigurationError((f"{name}:{error.line}: {error.sentence}",)) from None
-    written = with_single_node_defaults(document.values)
+    expanded = replace(document, values=with_member_checks(document.values))
+    written = with_single_node_defaults(expanded.values)
     values = with_coordinator_defaults(written, environment)
-    configuration = _validate_values(values, name, document, skip_plugins=skip_plugins)
+    configuration = _validate_values(values, name, expanded, skip_plugins=skip_plugins)
     remember_secrets(name, configuration)
     remember((name, "environment"), secrets_in_variables(environment))
     for site in coordinator_sites(configuration):
         site_values = with_coordinator_defaults(written, environment, site)
         if site_values != values:
-            configuration.set_site_variant(site, _validate_values(site_values, name, document, skip_plugins=skip_plugins))
+            configuration.set_site_variant(site, _validate_values(site_values, name, expanded, skip_plugins=skip_plugins))
     return configuration, document
 
 

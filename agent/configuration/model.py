@@ -337,6 +337,8 @@ class Group(Section):
     """How to fence an old primary from another host. Default: no remote fencing."""
     follows_leader: tuple[FollowsLeaderEntry, ...] = ()
     """Client routing (VIPs, DNS records, proxies) and hooks that follow the leader."""
+    member_checks: tuple[Literal["alive", "deep", "disk", "wal"], ...] = ()
+    """Checks that each Postgres or Redis member gets, named NODE-GROUP-KIND. An entry of `checks` with that name replaces one."""
     client: Client | None = None
     """The connection that applications use. It is tested through its route, and against every candidate. Default: `drills.client`."""
     backups: Backups | None = None

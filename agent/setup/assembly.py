@@ -170,6 +170,7 @@ def complete(draft: Draft, options: InitOptions, secrets_dir: Path, previous: Ma
     coordinator.complete_etcd(draft, options.coordinator, secrets_dir)
     if not options.sources:
         _choose_durability(draft, {*_asynchronous_groups(previous), *answered})
+        _admit_nodes(draft)  # an imported group's standbys need their rules before their agents start
     for name, group in draft.groups().items():
         if "engine" not in group or not group.get("members"):
             others = ", ".join(other for other in draft.groups() if other != name) or "none"
@@ -211,6 +212,12 @@ def _choose_durability(draft: Draft, decided: Collection[str]) -> None:
         if group.get("engine") == "postgres" and name not in decided and group.get("durability") != "sync":
             group["durability"] = "sync"
             draft.remarks.append((name, Remark("durability", SYNC_EXPLANATION)))
+
+
+def _admit_nodes(draft: Draft) -> None:
+    for group in draft.groups().values():
+        if group.get("engine") == "postgres" and isinstance(section := group.setdefault("postgres", {}), dict):
+            section.setdefault("admit_nodes", True)
 
 
 def _add_client(draft: Draft, options: ClientOptions) -> None:

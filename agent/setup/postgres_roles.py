@@ -12,6 +12,7 @@ from psycopg import sql
 
 from actions.instance import Login
 from actions.postgres.instance import REWIND_FUNCTIONS
+from actions.postgres.managed_files import with_rules
 from actions.postgres.passwords import matches_stored_hash, scram_verifier
 from agent.setup.atomic_files import write_atomically
 from agent.setup.detect_postgres import QUERY_TIMEOUT_S, ServerUnavailable
@@ -108,14 +109,18 @@ def pg_hba_entries(roles: Iterable[Role], database: str, addresses: Iterable[str
             yield f'{kind}  {database_field}  "{role.user}"  {as_network(address)}  scram-sha-256'
 
 
-def with_pg_hba_entries(before: str, entries: Iterable[str]) -> str:
-    """Return the file's text with the entries at the top, between markers. The entries of an earlier run are removed."""
+def with_pg_hba_entries(before: str, entries: Iterable[str], *, is_managed: bool = False) -> str:
+    """Return the file's text with the entries at the top, between markers. The entries of an earlier run are removed.
+
+    With `is_managed`, they go into the block that the agent maintains.
+    """
     start, _, rest = before.partition(f"{BEGIN}\n")
     _, end_marker, end = rest.partition(f"{END}\n")
-    return "\n".join((BEGIN, *entries, END, "")) + (start + end if end_marker else before)
+    others = start + end if end_marker else before
+    return with_rules(others, [*entries]) if is_managed else "\n".join((BEGIN, *entries, END, "")) + others
 
 
-def update_pg_hba(connection: psycopg.Connection, entries: Iterable[str]) -> str:
+def update_pg_hba(connection: psycopg.Connection, entries: Iterable[str], *, is_managed: bool) -> str:
     """Put the entries at the top of pg_hba.conf, replacing those of an earlier run, reload Postgres and return a message.
 
     If Postgres rejects the file, restore it and raise ServerUnavailable.
@@ -124,7 +129,7 @@ def update_pg_hba(connection: psycopg.Connection, entries: Iterable[str]) -> str
     assert row is not None
     file = Path(row[0])
     before = file.read_text(encoding="utf-8", errors="surrogateescape")
-    after = with_pg_hba_entries(before, entries)
+    after = with_pg_hba_entries(before, entries, is_managed=is_managed)
     if after == before:
         return f"{file}: already has the entries"
     backup = write_atomically(file, after)

@@ -360,6 +360,7 @@ def _write(draft: Draft, output: Path, owner_uid: int | None) -> bool:
 def _prepare_postgres(draft: Draft, directory: Path, server: RunningPostgres, *, apply: bool) -> None:
     """Create the roles and pg_hba.conf entries of this host's group, or without `apply` print them for the operator."""
     from agent.setup import detect_postgres, postgres_roles  # noqa: PLC0415 - imports a client library
+    from agent.setup.draft import as_list  # noqa: PLC0415 - not needed for --help
 
     group = next(group for group in draft.groups().values() if group["engine"] == "postgres")
     section = group["postgres"]
@@ -370,17 +371,22 @@ def _prepare_postgres(draft: Draft, directory: Path, server: RunningPostgres, *,
     requires_tls = isinstance(tls, dict) and tls.get("mode") not in ("disable", "allow", "prefer")
     database = str(section.get("database", "postgres"))
     lines = [*postgres_roles.pg_hba_entries(roles, database, ("127.0.0.1", *addresses), requires_tls=requires_tls)]
+    is_managed = section.get("admit_nodes") in (True, "true")
     if apply:
+        lines += map(str, as_list(section, "pg_hba")) if is_managed else ()
         with detect_postgres.session(server, database) as connection:
-            for sentence in (*postgres_roles.create_roles(connection, roles), postgres_roles.update_pg_hba(connection, lines)):
+            for sentence in postgres_roles.create_roles(connection, roles):
                 echo(sentence)
+            echo(postgres_roles.update_pg_hba(connection, lines, is_managed=is_managed))
             postgres_roles.verify_logins(connection, roles)
         echo("each role can log in")
-        echo("Add these pg_hba.conf entries on the other members too, and copy to every node the files in " + str(directory))
+        echo(f"Copy the files in {directory} to every node{'' if is_managed else ', and add these pg_hba.conf entries on each member'}")
         return
     echo(f"\nRun this on the primary as a superuser, in the database {database} (or repeat the command with --apply):\n")
     for line in postgres_roles.role_script(roles):
         echo(f"  {line}")
+    if is_managed:
+        return
     echo("\nAdd these entries at the top of pg_hba.conf on every member, then run SELECT pg_reload_conf():\n")
     for line in lines:
         echo(f"  {line}")

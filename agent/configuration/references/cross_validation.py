@@ -172,6 +172,8 @@ def _group_problems(name: str, group: Group, node_names: tuple[str, ...], nodes:
     if group.durability is not group.replication and group.sites is not None and group.sites.first is not None:
         sentence = "sync is not supported for Redis if each site has its own coordinator, because a lost site would prevent every failover"
         yield Problem((*base, "durability"), f"{sentence}; remove this key", ((*base, "sites"),))
+    if group.member_checks and group.engine not in ("postgres", "redis"):
+        yield Problem((*base, "member_checks"), "only Postgres and Redis members get checks; remove this key, and write them in `checks`")
     yield from _strict_mode_problems(base, group)
     yield from _fence_problems(base, group, nodes)
     yield from _timing_problems(base, group)

@@ -125,6 +125,8 @@ class Postgres(Instance):
     """Postgres settings, which a reload applies. A member's entries are added to those of the group."""
     pg_hba: Annotated[tuple[Annotated[str, Field(max_length=1000)], ...], Field(max_length=1000)] = ()
     """Rules at the top of pg_hba.conf, after quorate's own logins. A member's list replaces that of the group."""
+    admit_nodes: bool = False
+    """Keep rules at the top of pg_hba.conf that admit quorate's roles from the group's nodes. `pg_hba` implies it."""
     durability_exceptions: DurabilityExceptions = DurabilityExceptions()
     """Roles, databases and settings that weaken durability on purpose."""
     start_timeout: Duration = 60.0

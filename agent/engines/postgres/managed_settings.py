@@ -184,7 +184,9 @@ class ManagedSettings:
         return tuple(notes)
 
     async def _apply(self, wanted: WantedSettings, *, is_reload: bool) -> list[str]:
-        is_used = any(settings is not None and (settings.parameters or settings.rules) for settings in (wanted, self._wanted))
+        is_used = any(
+            settings is not None and (settings.parameters or settings.own_rules or settings.rules) for settings in (wanted, self._wanted)
+        )
         try:
             if not await in_thread(is_initialised, self._instance.data_dir):
                 return []

@@ -29,7 +29,7 @@ class WantedSettings:
     parameters: Mapping[str, str]
     places: Mapping[str, Place]
     own_rules: tuple[str, ...]
-    """The rules that admit quorate's roles. They come first, and only if there are other rules."""
+    """The rules that admit quorate's roles. They come first."""
     rules: tuple[str, ...]
     rules_place: Place
     logins: tuple[LoginTarget, ...]
@@ -68,7 +68,7 @@ def wanted_settings(configuration: Configuration, group: str, node: str) -> Want
     return WantedSettings(
         parameters={name: value_text(value) for name, value in settings.parameters.items()},
         places={name: parameter_path(group, section, node, name) for name in settings.parameters},
-        own_rules=tuple(dict.fromkeys(_own_rules(configuration, group, node, instance))) if settings.pg_hba else (),
+        own_rules=tuple(dict.fromkeys(_own_rules(configuration, group, node, instance))) if settings.pg_hba or settings.admit_nodes else (),
         rules=settings.pg_hba,
         rules_place=rules_path(group, section, node),
         logins=logins,

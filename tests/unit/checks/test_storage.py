@@ -37,6 +37,14 @@ async def test_directory_is_checked_for_existence_mount_and_free_space(tmp_path:
     assert (missing.status, "No such file or directory" in missing.sentence) == (Status.UNHEALTHY, True), missing.sentence
 
 
+async def test_parent_stands_in_for_a_missing_path_but_not_for_a_broken_link(tmp_path: Path) -> None:
+    options = {"mounted": False, "must_exist": False, "degraded_below_percent": 0, "unhealthy_below_percent": 0}
+    assert (await probe(tmp_path / "main/pg_wal", **options)).status is Status.HEALTHY
+    assert (await probe(tmp_path / "main", **(options | {"degraded_below_percent": 100}))).status is Status.DEGRADED
+    (tmp_path / "pg_wal").symlink_to(tmp_path / "unmounted")
+    assert (await probe(tmp_path / "pg_wal", **options)).status is Status.UNHEALTHY
+
+
 async def test_nodes_that_check_one_share_do_not_disturb_each_other(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The share is slow: a write returns only when both nodes have begun theirs."""
     share = tmp_path / "share"

@@ -87,8 +87,6 @@ def redis_on_etcd(package: Path, tree: Path, directory: Path) -> Iterator[Debian
         etcd = document["coordination"]["etcd"]
         etcd |= FILES | {"url": [url.replace("http:", "https:") for url in etcd["url"]]}
         document["groups"]["redis-main"]["redis"]["tls"] = FILES
-        for check in document["checks"].values():
-            check |= FILES | {"tls": True} if check["type"] == "redis" else {}  # noqa: PLW2901 - changed in place
 
     with debian_hosts(REDIS_HOSTS, tree) as hosts:
         _install_certificates(hosts, directory)

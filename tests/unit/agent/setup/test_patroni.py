@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 import yaml
 
+from agent.configuration.member_checks import derived_checks
 from agent.setup.assembly import overlay
 from tests.unit.agent.setup.imports import imported, refusal
 
@@ -143,7 +144,7 @@ def test_the_strictest_tls_applies_between_members_and_to_the_checks(tmp_path: P
     logins = "{replication: {username: r, sslmode: require}, rewind: {username: w, sslmode: verify-full, sslrootcert: /my ca.pem}}"
     result = imported(tmp_path, patroni_file(overrides=f"postgresql: {{authentication: {logins}}}"))
     assert (result.group["postgres"]["tls"], result.problems) == ({"mode": "verify-full", "ca": "/my ca.pem"}, ())
-    assert result.keys["checks"]["pg1-shop-alive"]["dsn"].endswith(" sslmode=verify-full sslrootcert='/my ca.pem'")
+    assert derived_checks(result.keys)["pg1-shop-alive"]["dsn"].endswith(" sslmode=verify-full sslrootcert='/my ca.pem'")
 
 
 def test_imported_failover_priorities_keep_their_relative_order(tmp_path: Path) -> None:

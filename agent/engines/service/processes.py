@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import os
 import pwd
-import subprocess
 from collections.abc import Coroutine, Mapping
 from pathlib import Path
 from typing import Any
@@ -13,13 +12,12 @@ from typing import Any
 from actions.base import ActionError
 from actions.program_service import privileges_for
 from agent.configuration.sections.instances import Service as Section
+from agent.toolkit.system.systemd import unit_properties
 from agent.toolkit.threads import in_thread
 from agent.watchdog.deadline import Target, TargetKind
 from agent.watchdog.targets import can_kill, kill_target
 
 MOUNTS = Path("/proc/self/mountinfo")
-SYSTEMCTL_TIMEOUT_S = 1.0
-"""A restarting agent waits this long at most once before it renews its lease."""
 UNIT_PROPERTIES = ("LoadState", "ControlGroup", "Slice", "User", "Restart")
 KILL_INTERVAL_S = 0.01
 """The interval between two kill attempts while systemd or Docker stops the service."""
@@ -79,7 +77,7 @@ def autostart_problem(section: Section) -> str:
     unit = section.unit
     if unit is None or section.runs == "everywhere":
         return ""
-    facts = _show_properties(unit, ("UnitFileState", "TriggeredBy", "WantedBy", "RequiredBy"))
+    facts = unit_properties(unit, ("UnitFileState", "TriggeredBy", "WantedBy", "RequiredBy"))
     if facts.get("UnitFileState", "").startswith("enabled"):
         return f"{unit} is enabled, so systemd starts it at boot without a lease. Run: systemctl disable {unit}"
     if triggers := facts.get("TriggeredBy"):
@@ -95,28 +93,19 @@ def _unit_facts(section: Section) -> Mapping[str, str]:
 
 def read_unit_facts(unit: str) -> Mapping[str, str]:
     """Return the unit's properties, or an empty mapping if systemd does not respond."""
-    facts = _show_properties(unit, UNIT_PROPERTIES)
+    facts = unit_properties(unit, UNIT_PROPERTIES)
     return facts if set(UNIT_PROPERTIES) <= facts.keys() else {}
 
 
 def is_systemd_responding(unit: str) -> bool:
     """Return whether systemd responds to a query about the unit."""
-    return bool(_show_properties(unit, ("ActiveState",)))
+    return bool(unit_properties(unit, ("ActiveState",)))
 
 
 def has_pending_start(unit: str) -> bool:
     """Return whether systemd may still start the unit: it is activating, a job is queued, or systemd does not respond."""
-    facts = _show_properties(unit, ("ActiveState", "Job"))
+    facts = unit_properties(unit, ("ActiveState", "Job"))
     return facts.get("ActiveState", "activating") == "activating" or bool(facts.get("Job"))
-
-
-def _show_properties(unit: str, properties: tuple[str, ...]) -> Mapping[str, str]:
-    command = ("systemctl", "show", f"--property={','.join(properties)}", unit)
-    try:
-        result = subprocess.run(command, capture_output=True, text=True, timeout=SYSTEMCTL_TIMEOUT_S, check=True, start_new_session=True)
-    except (OSError, subprocess.SubprocessError):
-        return {}
-    return dict(line.split("=", 1) for line in result.stdout.splitlines() if "=" in line)
 
 
 async def kill_during(target: Target, stopping: Coroutine[Any, Any, object]) -> None:

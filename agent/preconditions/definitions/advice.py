@@ -36,7 +36,7 @@ def shared_coordinator(context: Context) -> Iterator[Observation]:
 
 @_in_file(
     consequence="nothing can take over when that fails",
-    remedy="Add a member (docs/operations.md)",
+    remedy="Add a member (docs/maintenance.md#add-a-member)",
     topic="no_failover_candidate",
     in_doctor=Severity.CRITICAL,
 )

@@ -122,7 +122,7 @@ async def consul_timing(context: Context) -> AsyncIterator[Observation]:
     Scope.DOCTOR,
     Severity.INFO,
     consequence="anyone who can reach it can cause a failover",
-    remedy="Enable ACLs (docs/security.md#consul-with-access-control-and-tls)",
+    remedy="Enable ACLs (docs/maintenance.md#turn-on-consuls-acls)",
 )
 async def consul_acls(context: Context) -> AsyncIterator[Observation]:
     """Consul requires a token."""

@@ -42,7 +42,7 @@ def systemd() -> Iterator[SystemdServer]:
 @pytest.fixture(autouse=True)
 def systemctl(systemd: SystemdServer, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", str(systemd.folder), prepend=os.pathsep)
-    monkeypatch.setattr("agent.engines.service.processes.SYSTEMCTL_TIMEOUT_S", 60.0)
+    monkeypatch.setattr("agent.toolkit.system.systemd.SYSTEMCTL_TIMEOUT_S", 60.0)
 
 
 def configuration(unit: str, runs: str, directory: Path) -> str:

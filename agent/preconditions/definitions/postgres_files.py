@@ -1,0 +1,73 @@
+"""Finds edits of a running server's configuration files that it has not loaded. The next failover would load them."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import AsyncIterator
+
+import psycopg
+
+from actions.base import ActionError
+from actions.postgres.session import PostgresSession, error_summary
+from agent.decision.severity import Severity
+from agent.preconditions.definition import Context, Observation, Scope, failed, precondition, unknown
+from agent.preconditions.local_postgres import local_postgres
+
+MAX_FILES = 50
+MAX_FILE_BYTES = 1 << 20
+# A copy can keep the time of modification, but not that of the change. Postgres 16 and later can include further files of rules.
+_FILES_QUERY = """
+SELECT path, (pg_stat_file(path, true)).change > pg_conf_load_time(), pg_read_binary_file(path, 0, %s, true) FROM (
+  SELECT unnest(ARRAY[current_setting('hba_file'), current_setting('ident_file'), current_setting('config_file')])
+  UNION SELECT sourcefile FROM pg_file_settings
+  UNION SELECT to_jsonb(rule) ->> 'file_name' FROM pg_hba_file_rules AS rule
+) AS files (path) WHERE path IS NOT NULL ORDER BY path LIMIT %s
+"""
+# A setting that waits for a restart has an error too, and so has a rule for TLS while that is off. Neither prevents a reload.
+_ERRORS_QUERY = """
+SELECT DISTINCT ON (path) path, line FROM (
+  SELECT coalesce(to_jsonb(rule) ->> 'file_name', current_setting('hba_file')), line_number FROM pg_hba_file_rules AS rule
+  WHERE error IS NOT NULL AND error !~ 'cannot match because'
+  UNION SELECT file.sourcefile, file.sourceline FROM pg_file_settings AS file
+  LEFT JOIN pg_settings AS live ON lower(live.name) = lower(file.name)
+  WHERE file.error IS NOT NULL AND live.context IS DISTINCT FROM 'postmaster'
+) AS errors (path, line) WHERE path IS NOT NULL ORDER BY path, line
+"""
+
+
+@precondition(
+    Scope.MEMBER,
+    Severity.WARNING,
+    consequence="the edit is not in effect, and would take effect in the next failover",
+    remedy="Run `systemctl reload postgresql` there, or `SELECT pg_reload_conf()`",
+    runs_while=lambda context: context.is_server_running,
+    needs_agent=True,
+)
+async def postgres_files_loaded(context: Context) -> AsyncIterator[Observation]:
+    """Postgres has loaded its files of rules and settings as they are on disk."""
+    try:
+        async with PostgresSession(await context.once_in_thread(local_postgres)) as session:
+            files = await session.rows(_FILES_QUERY, (MAX_FILE_BYTES, MAX_FILES))
+            invalid_lines: dict[str, int] = dict(await session.rows(_ERRORS_QUERY))
+    except (ActionError, psycopg.Error) as error:
+        yield unknown("", f"cannot examine the configuration files on {context.node}: {error_summary(error)}")
+        return
+    loaded_digests = context.memory.setdefault("loaded_digests", {})
+    for path, is_changed, content in files:
+        digest = _digest_without_comments(content or b"")
+        if path in invalid_lines:
+            yield failed(
+                path,
+                f"Postgres on {context.node} rejects line {invalid_lines[path]} of {path}",
+                consequence="the edit is not in effect, and the server would not start again",
+                remedy="Correct that line, and run `systemctl reload postgresql` there",
+            )
+        elif not is_changed:
+            loaded_digests[path] = digest
+        elif loaded_digests.get(path) != digest:
+            yield failed(path, f"{path} on {context.node} has changed since Postgres loaded it")
+
+
+def _digest_without_comments(content: bytes) -> bytes:
+    lines = (line.strip() for line in content.splitlines())
+    return hashlib.sha256(b"\n".join(line for line in lines if line and not line.startswith(b"#"))).digest()

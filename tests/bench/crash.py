@@ -45,6 +45,7 @@ Ticks = dict[float, tuple[int, int]]
 
 def write_scenario(version: str, file: Path) -> None:
     scenario = yaml.safe_load(SCENARIO.read_text(encoding="utf-8"))
+    scenario["database"] = "fresh"
     if version != THIS_CHECKOUT:
         scenario["before"] = [{"host": "h1", "shell": shlex.join(["start_with_release", version])}]
     file.write_text(yaml.safe_dump(scenario), encoding="utf-8")

@@ -39,7 +39,7 @@ def scenario_of(service: Service, group: dict[str, JsonValue], consul_leader: st
     """Return a lab scenario that runs the service and has no steps. `group` holds further group settings for quorate.yaml."""
     start = Start(leader=LEADER, coordinator_leader=consul_leader)
     if not service.behind_vip:
-        return Scenario(engine=service.engine, start=start, group=group)
+        return Scenario(engine=service.engine, start=start, group=group, database="fresh")
     return Scenario(
         engine=service.engine,
         hosts={LEADER: HostSpec(), "h2": HostSpec(), "h3": HostSpec(witness=True)},

@@ -25,6 +25,7 @@ from agent.toolkit.codec import CodecError, loads
 from agent.toolkit.files import is_locked
 from tests.lab.coordinators.server import Server
 from tests.lab.engines.base import LabEngine
+from tests.lab.engines.postgres_template import OPERATOR_OPTIONS
 from tests.lab.faults import disks, host_faults
 from tests.lab.faults.throttled_disks import ThrottledDisks
 from tests.lab.group_file import with_changes
@@ -68,6 +69,7 @@ class LabHost:
     """This host as a member of each group beside `main`."""
     vip: str | None = None
     """The address that `start_vip_sampler` samples."""
+    has_used_database: bool = False
     busy: Busy | None = None
     throttled_disks: ThrottledDisks | None = None
     """Set only in the busy profile."""
@@ -328,7 +330,7 @@ class LabHost:
             return None
         command = [str(self.server.bin_dir / "psql"), "-XAtq", "-v", "ON_ERROR_STOP=1", "-c", sql, conninfo]
         try:
-            result = client.run(["env", f"PGCONNECT_TIMEOUT={CONNECT_TIMEOUT_S}", *command], timeout_s)
+            result = client.run(["env", f"PGCONNECT_TIMEOUT={CONNECT_TIMEOUT_S}", f"PGOPTIONS={OPERATOR_OPTIONS}", *command], timeout_s)
         except subprocess.TimeoutExpired:  # the server is frozen
             return None
         return result.stdout.strip() if result.returncode == 0 else None

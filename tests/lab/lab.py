@@ -184,6 +184,7 @@ class Lab:
 
     def _prepare_services(self) -> None:
         for host in self.hosts.values():
+            host.has_used_database = self.scenario.has_used_database
             host.prepare(self.scenario.settings)
         if self.scenario.backups:
             self._prepare_backups()
@@ -191,6 +192,7 @@ class Lab:
             busy.flush_data_disks(self.members())
         for group in self.other_groups:
             for member in group.members:
+                member.has_used_database = self.scenario.has_used_database
                 member.prepare(group.spec.settings)
 
     def _prepare_backups(self) -> None:

@@ -16,6 +16,13 @@ eventually() {
 # prints TEXT COMMAND...: whether the command's output is exactly that text.
 prints() { test "$("${@:2}" 2> /dev/null)" = "$1"; }
 
+# The operator's psql overrides what the application has set, as OPERATOR_OPTIONS does. PgBouncer would refuse the options.
+psql() {
+    local options='-c default_transaction_isolation=read\ committed -c statement_timeout=0'
+    [[ ${PGPORT:-} != 6432 ]] || options=
+    PGOPTIONS="$options${PGOPTIONS:+ $PGOPTIONS}" command psql "$@"
+}
+
 # sql STATEMENT
 sql() { psql -XAtq -v ON_ERROR_STOP=1 -c "$1"; }
 

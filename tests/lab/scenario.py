@@ -202,6 +202,8 @@ class Scenario(StrictModel):
     group: dict[str, JsonValue] = Field(default_factory=dict)
     settings: dict[str, str | int] = Field(default_factory=dict)
     """The settings of each member's server. They override the lab's defaults."""
+    database: Literal["used", "fresh"] = "used"
+    """A used Postgres has what an application leaves behind (postgres_template.py). Earlier releases and pgbench need a fresh one."""
     busy: Busy | None = None
     backups: bool = False
     """Whether the group has a pgBackRest repository that all hosts share. A script creates the stanza with `quorate backup setup`."""
@@ -279,6 +281,10 @@ class Scenario(StrictModel):
     @property
     def has_webhook(self) -> bool:
         return self.webhook or self.expect.notified_after_s_max is not None or self.expect.pages is not None
+
+    @property
+    def has_used_database(self) -> bool:
+        return self.database == "used" and self.busy is None
 
     @property
     def has_hogs(self) -> bool:

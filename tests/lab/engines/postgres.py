@@ -53,7 +53,7 @@ class PostgresLab:
         assert bin_dir is not None
         overrides = {name: str(value) for name, value in {**(BUSY_SETTINGS if host.busy else {}), **settings}.items()}
         host.server = PostgresServer(disk_path(host.directory, Disk.DATA), PORT, bin_dir, settings={**SETTINGS, **overrides})
-        copy_template(bin_dir, host.server.data_dir, host.busy.scale if host.busy else 0)
+        copy_template(bin_dir, host.server.data_dir, host.busy.scale if host.busy else 0, is_used=host.has_used_database)
         host.server.write_config()
         (host.server.config_dir / "pg_hba.conf").write_text(HBA, encoding="ascii")
 

@@ -59,35 +59,69 @@ SQL = (
     "UPDATE pg_database SET datistemplate = false WHERE datname = 'template0'",
     "DROP DATABASE template0",  # it is unused, and accounts for a third of the files that are copied for each member
 )
+LEFT_BY_AN_APPLICATION = """
+CREATE SCHEMA app;
+GRANT USAGE ON SCHEMA app TO PUBLIC;
+CREATE FUNCTION app.pg_conf_load_time() RETURNS timestamptz LANGUAGE plpgsql AS $$ BEGIN RAISE 'not the built-in function'; END $$;
+CREATE TABLE app.customers (name text);
+DO $$
+BEGIN
+  IF EXISTS (SELECT FROM pg_available_extensions WHERE name = 'pg_trgm') THEN
+    CREATE EXTENSION pg_trgm SCHEMA app;
+    CREATE INDEX ON app.customers USING gin (name app.gin_trgm_ops);
+  END IF;
+  IF to_regcollation('"und-x-icu"') IS NOT NULL THEN
+    CREATE INDEX ON app.customers (name COLLATE "und-x-icu");
+  END IF;
+  IF current_setting('server_version_num')::int >= 140000 THEN
+    ALTER DATABASE postgres SET idle_session_timeout = '3s';
+    ALTER ROLE plain IN DATABASE postgres SET idle_session_timeout = 0;
+  END IF;
+END $$;
+ALTER ROLE ALL SET default_transaction_isolation = serializable;
+ALTER DATABASE postgres SET search_path = public, app, pg_catalog;
+ALTER DATABASE postgres SET statement_timeout = '30s';
+ALTER DATABASE postgres SET idle_in_transaction_session_timeout = '3s';
+ALTER DATABASE postgres SET datestyle = German;
+ALTER DATABASE postgres SET intervalstyle = iso_8601;
+ALTER ROLE quorate SET default_transaction_read_only = on;
+"""
+"""What a database in use may have. The extension and the collation need a build with contrib and ICU, as Debian's is."""
+CLIENT_SETTINGS = {"default_transaction_isolation": "read committed", "statement_timeout": "0", "idle_in_transaction_session_timeout": "0"}
+"""The lab's client overrides these, because a failed write would count as downtime."""
+OPERATOR_OPTIONS = "-c default_transaction_isolation=read\\ committed -c statement_timeout=0"
+"""The options of the lab's own psql. No process of quorate may get them."""
 SMALL_SEGMENT_MIB = 1
 """Each promotion starts a new WAL segment. A soak test promotes about eighty times, which would fill a small disk at 16 MiB each."""
 TIMEOUT_S = 1800
 
 
-def template(bin_dir: Path, scale: int) -> Path:
+def template(bin_dir: Path, scale: int, *, is_used: bool = False) -> Path:
     """Return the template's directory, and create it first if necessary. This is safe for concurrent labs.
 
-    `scale` is the scale factor of the pgbench tables, or 0 for none.
+    `scale` is the scale factor of the pgbench tables, or 0 for none. `is_used` adds what an application leaves behind.
     """
     base = cache_bin().parent
     base.mkdir(parents=True, exist_ok=True)
-    inputs = "\n".join([*SQL, str(SMALL_SEGMENT_MIB), *throwaway_postgres.ROLES_SQL, *throwaway_postgres.PASSWORDS.values()])
-    prefix = f"lab-data-{major_version(bin_dir)}-scale-{scale}-"
+    client_settings = (f"ALTER ROLE plain IN DATABASE postgres SET {name} = '{value}'" for name, value in CLIENT_SETTINGS.items())
+    statements = (*SQL, *client_settings, LEFT_BY_AN_APPLICATION) if is_used else SQL
+    inputs = "\n".join([*statements, str(SMALL_SEGMENT_MIB), *throwaway_postgres.ROLES_SQL, *throwaway_postgres.PASSWORDS.values()])
+    prefix = f"lab-data-{major_version(bin_dir)}{'-used' * is_used}-scale-{scale}-"
     target = base / f"{prefix}{hashlib.sha256(inputs.encode()).hexdigest()[:12]}"
     with (base / "lab-data.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not target.is_dir():
             for old in base.glob(f"{prefix}*"):
                 shutil.rmtree(old, ignore_errors=True)
-            _create(bin_dir, target, scale)
+            _create(bin_dir, target, statements, scale)
     return target
 
 
-def _create(bin_dir: Path, target: Path, scale: int) -> None:
+def _create(bin_dir: Path, target: Path, statements: tuple[str, ...], scale: int) -> None:
     with PostgresServer(bin_dir=bin_dir) as server:
         server.initdb(segment_mib=16 if scale else SMALL_SEGMENT_MIB)
         server.start()
-        for statement in SQL:
+        for statement in statements:
             server.psql(statement)
         if scale:
             _add_pgbench_tables(server, scale)
@@ -107,9 +141,9 @@ def _add_pgbench_tables(server: PostgresServer, scale: int) -> None:
     server.psql("ALTER SYSTEM RESET wal_recycle")
 
 
-def copy_template(bin_dir: Path, data_dir: Path, scale: int = 0) -> None:
+def copy_template(bin_dir: Path, data_dir: Path, scale: int = 0, *, is_used: bool = False) -> None:
     """Copy the template to `data_dir` and seal it, so that the server starts read-only however it is started."""
-    command = ["cp", "-a", "--reflink=auto", str(template(bin_dir, scale)), str(data_dir)]
+    command = ["cp", "-a", "--reflink=auto", str(template(bin_dir, scale, is_used=is_used)), str(data_dir)]
     subprocess.run(command, check=True, timeout=TIMEOUT_S)
     (data_dir / "standby.signal").touch()
     if OS_USER is not None:

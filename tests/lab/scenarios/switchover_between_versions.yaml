@@ -3,6 +3,7 @@ about: >-
   needs a clone with its history.
 start: {leader: h1, coordinator_leader: h2}
 group: {durability: sync, vip: 192.0.2.100/24}
+database: fresh
 before:
   - {host: h1, shell: start_with_release 526c6d39}
 steps:

@@ -5,6 +5,7 @@ coordinator: {type: consul}  # the release supports no other
 start: {leader: h1, coordinator_leader: h2}
 group: {durability: sync, lease: {ttl: 10s}}
 backups: true
+database: fresh
 before:
   - {host: h1, shell: start_with_release f9181e5}
 steps:

@@ -8,6 +8,7 @@ group:
   lease: {ttl: 10s}
   vip: 192.0.2.100/24
 backups: true
+database: fresh
 before:
   - host: h2
     shell: |

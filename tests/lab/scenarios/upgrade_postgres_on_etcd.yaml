@@ -7,6 +7,7 @@ coordinator: {type: etcd}
 start: {leader: h1, coordinator_leader: h3}
 webhook: true
 group: {durability: sync, lease: {ttl: 10s}, vip: 192.0.2.100/24}
+database: fresh
 before:
   - host: h1
     shell: |

@@ -6,6 +6,7 @@ coordinator: {type: consul}  # the release supports no other
 start: {leader: h1, coordinator_leader: h2}
 group: {durability: sync, lease: {ttl: 10s}, vip: 192.0.2.100/24}
 backups: true
+database: fresh
 before:
   - host: h2
     shell: |

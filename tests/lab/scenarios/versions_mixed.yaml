@@ -6,6 +6,7 @@ about: >-
 coordinator: {type: consul}  # the release supports no other
 start: {leader: h1, coordinator_leader: h2}
 group: {durability: sync, lease: {ttl: 10s}, vip: 192.0.2.100/24}
+database: fresh
 before:
   - {host: h1, shell: "start_with_release ${RELEASE:-a0dbccb}"}
 steps:

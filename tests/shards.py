@@ -1,7 +1,7 @@
 """The shards of `make test-all`. Each is meant to take at most 30 minutes on two cores. `python -m tests.shards` lists their names.
 
 A test belongs to the first shard with a glob that matches its ID below tests/. The last shard takes the rest, so no test can be forgotten.
-Standard library only.
+The shards alternate between the oldest and the newest servers that docs/install.md names. Standard library only.
 """
 
 from __future__ import annotations
@@ -9,6 +9,8 @@ from __future__ import annotations
 import sys
 from fnmatch import fnmatchcase
 from typing import NamedTuple
+
+from tests.install.versions import ENDS, End
 
 
 class Shard(NamedTuple):
@@ -59,7 +61,7 @@ SHARDS = {
     "package": _below("lab/installation/test_", "debian_hosts"),
     "maintenance": _below("lab/installation/test_", "maintenance"),
     "migration": _below("lab/installation/test_", "migration group_procedures"),
-    "upgrades": _below("lab/installation/test_", "upgrades"),
+    "upgrades": _below("lab/installation/test_", "upgrades debian_upgrade"),
     "ansible": _below("lab/installation/test_", "ansible"),
     "containers": _below("lab/installation/test_", "compose containers swarm"),
     "installation": _below("lab/", "installation/"),
@@ -68,6 +70,13 @@ SHARDS = {
     "libraries": _below("lab/", "libraries/"),
     "rest": Shard(("*",)),
 }
+
+WITH_PGBACKREST = ("restores", "backups", "jobs", "routing", "integration", "scenarios-upgrades")
+"""Debian 12's pgBackRest does not know the newest Postgres."""
+
+
+def versions_of(shard: str) -> End:
+    return "oldest" if shard in WITH_PGBACKREST else ENDS[(list(SHARDS).index(shard) + 1) % 2]
 
 
 def shard_of(test_id: str) -> str:

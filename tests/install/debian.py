@@ -17,7 +17,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.install.parts import CannotObtain, cache_bin, link_into_cache, program_directory, run, scratch_directory
+from tests.install.parts import CannotObtain, cache_bin, link_into_cache, program_directory, run, scratch_directory, versions_directory
 
 QUIET = {"DEBIAN_FRONTEND": "noninteractive"}
 SPARE_PACKAGES = "srv/packages"
@@ -81,8 +81,8 @@ def _ldd(program: Path) -> str:
 @functools.cache
 def for_all_users(path: Path) -> Path:
     """Return a path that all users can read: `path` itself or, if root's cache is private, the same file in a temporary copy."""
-    trees = tree_of("").resolve()
     real = path.resolve()
+    trees = (versions_directory() if path.is_relative_to(versions_directory()) else tree_of("")).resolve()
     if os.geteuid() != 0 or not real.is_relative_to(trees) or all(directory.stat().st_mode & stat.S_IXOTH for directory in real.parents):
         return path
     copy = program_directory()
@@ -204,17 +204,30 @@ def make_tree(target: Path, release: str, *packages: str) -> None:
         shutil.rmtree(partial, ignore_errors=True)
 
 
+def _sources(tree: Path, releases: Sequence[str]) -> str:
+    keyring = tree / "usr/share/keyrings/debian-archive-keyring.gpg"
+    return "".join(f"deb [signed-by={keyring}] {host_mirrors()[0]} {release} main\n" for release in releases)
+
+
+def download_for_tree(tree: Path, target: Path, release: str, *packages: str, upgrade: bool = False) -> None:
+    """Download what a tree from `make_tree` needs to install these packages, and with `upgrade` to move to `release`."""
+    with _apt(_sources(tree, (release,))) as apt, scratch_directory() as scratch:
+        files = scratch / "packages"
+        (files / "partial").mkdir(parents=True)
+        options = (f"-oDir::State::status={tree}/var/lib/dpkg/status", f"-oDir::Cache::archives={files}", "--no-install-recommends")
+        run(*apt, *options, "--download-only", "full-upgrade" if upgrade else "install", *packages, environment=QUIET)
+        files.rename(target)
+
+
 def extend_tree(tree: Path, target: Path, *packages: str, releases: Sequence[str] = (), spare: Sequence[str] = ()) -> None:
     """Copy a tree from `make_tree`, and install more packages in it. This machine's apt downloads them, as the tree has no index.
 
     They come from `releases`, or else from this machine's sources. The files of the `spare` packages are stored in SPARE_PACKAGES.
     """
-    keyring = tree / "usr/share/keyrings/debian-archive-keyring.gpg"
-    sources = "".join(f"deb [signed-by={keyring}] {host_mirrors()[0]} {release} main\n" for release in releases)
     partial = target.with_name(f".{target.name}.{os.getpid()}")
     try:
         run("cp", "-a", str(tree), str(partial))
-        with _apt(sources) as apt:
+        with _apt(_sources(tree, releases)) as apt:
             tree_status = f"-oDir::State::status={partial}/var/lib/dpkg/status"  # this machine's versions may not be in `releases`
             _download(apt, packages, partial / "fetched", tree_status)
             if spare:

@@ -20,9 +20,21 @@ from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 
 from tests.install import client_libraries, debian, system
-from tests.install.conda import install_program
+from tests.install.conda import install_environment, install_program
 from tests.install.golang import build, build_tools
-from tests.install.parts import SBIN, CannotObtain, LogFunction, Missing, Part, cache_bin, find_program, run
+from tests.install.parts import (
+    SBIN,
+    CannotObtain,
+    LogFunction,
+    Missing,
+    Part,
+    cache_bin,
+    find_program,
+    program_directory,
+    run,
+    versions_directory,
+)
+from tests.install.versions import ENDS, End, version_of
 
 CONSUL_VERSION = "1.19.2"
 TRAEFIK_VERSION = "3.6.12"
@@ -51,6 +63,7 @@ SMOKE_PARTS = (
     "restic",
     "debootstrap",
     "Debian 12",
+    "etcd packages",
     "wheels",
 )
 BENCH_PARTS = ("Patroni", "repmgr")
@@ -72,6 +85,9 @@ KUBELET_PACKAGES = "kubernetes-server=1.34 kubernetes-node=1.34 kubernetes-clien
 SQLITE_SCHEMA = "usr/share/pdns-backend-sqlite3/schema/schema.sqlite3.sql"
 SQLITE_BACKEND = "usr/lib/*/pdns/libgsqlite3backend.so"
 POSTGRES_BIN = "usr/lib/postgresql/15/bin"
+ETCD_PACKAGES = ("etcd-server", "etcd-client")
+CONDA_SERVERS = {"PostgreSQL": ("postgresql", "postgres"), "Redis": ("redis-server",) * 2, "Valkey": ("valkey-server",) * 2}
+"""The package and the program of each system whose oldest and newest version come from conda-forge."""
 
 
 def find(name: str) -> Path | None:
@@ -86,6 +102,25 @@ def use_cache() -> None:
     postgres = _find_postgres()
     if postgres is not None and postgres.is_relative_to(debian.tree_of("")):
         os.environ["PG_BIN"] = str(debian.for_all_users(postgres))
+
+
+def use_versions(end: End) -> None:
+    """Put the oldest or the newest servers before the distribution's. Raise CannotObtain if one is missing."""
+    programs = {system: _require(f"{system} {version_of(system, end)}") for system in CONDA_SERVERS}
+    if (etcd := f"etcd {version_of('etcd', end)}") in PARTS:
+        programs["etcd"] = _require(etcd)
+    os.environ["PG_BIN"] = str(debian.for_all_users(programs.pop("PostgreSQL").parent))
+    directory = program_directory()
+    for program in programs.values():
+        for sibling in debian.for_all_users(program.parent).glob(f"{program.name.partition('-')[0]}*"):
+            (directory / sibling.name).symlink_to(sibling)
+    os.environ["PATH"] = f"{directory}{os.pathsep}{os.environ['PATH']}"
+
+
+def _require(name: str) -> Path:
+    if (location := find(name)) is None:
+        raise CannotObtain(f"{PARTS[name].left_out} ({PARTS[name].hint})")
+    return location
 
 
 def prepare(log: LogFunction, names: tuple[str, ...] = ()) -> tuple[Missing, ...]:
@@ -295,6 +330,38 @@ def _newer_etcd(version: str) -> Part:
     )
 
 
+def _conda_server(system: str, version: str) -> Part:
+    """Define a release of a server that is not on PATH. Postgres then reads the machine's time zones, below /usr."""
+    package, program_name = CONDA_SERVERS[system]
+    directory = versions_directory() / f"{package}-{version}"
+    program = directory / "bin" / program_name
+    return Part(
+        name=f"{system} {version}",
+        purpose="test the oldest or the newest version that the manual names",
+        hint=f"put micromamba on PATH, and run python -m tests.install.needs '{system} {version}'",
+        find=lambda: program if program.exists() else None,
+        obtain=lambda _: install_environment(directory, "--relocate-prefix=/usr", f"{package}={version}"),
+        cost=f"micromamba create {package}={version} (up to 200 MB into the cache, about 15 s)",
+    )
+
+
+def _ansible(version: str) -> Part:
+    program = versions_directory() / f"ansible-{version}/bin/ansible-playbook"
+    return _python_part(f"ansible-core {version}", "run the role", program, f"ansible-core=={version}.*")
+
+
+def _packages_for_debian_12(name: str, purpose: str, release: str) -> Part:
+    directory = cache_bin().parent / f"{release}-packages"
+    return Part(
+        name=name,
+        purpose=purpose,
+        hint="as root, on Debian: make test-all",
+        find=lambda: directory if directory.is_dir() else None,
+        obtain=lambda _: debian.download_for_tree(host_tree(12), directory, release, *ETCD_PACKAGES, upgrade=release != "bookworm"),
+        cost="apt-get download (up to 200 MB into the cache, about half a minute)",
+    )
+
+
 def _obtain_traefik(log: LogFunction) -> None:
     """Install Traefik from conda-forge, which takes seconds. If that fails, build it from source."""
     try:
@@ -317,6 +384,10 @@ PARTS: Mapping[str, Part] = {
         ),
         _debian_host(12, "bookworm"),
         _debian_host(13, "trixie"),
+        _packages_for_debian_12("etcd packages", "install Debian's etcd on those hosts", "bookworm"),
+        _packages_for_debian_12("Debian 13 packages", "upgrade those hosts from Debian 12", "trixie"),
+        *(_conda_server(system, version_of(system, end)) for system in CONDA_SERVERS for end in ENDS),
+        *(_ansible(version_of("ansible-core", end)) for end in ENDS),
         Part(
             name="Postgres",
             purpose="fail over the servers that the distribution ships",
@@ -381,9 +452,7 @@ PARTS: Mapping[str, Part] = {
         ),
         _unpacked_part("keepalived", "keep a VIP on the leader with a real keepalived", "keepalived", "usr/sbin/keepalived"),
         _python_part("Patroni", "compare its failovers with quorate's", PATRONI_VENV / "bin/patroni", PATRONI),
-        _python_part(
-            "Ansible", "run and lint the role", cache_bin().parent / "ansible/bin/ansible-playbook", "ansible-core", "ansible-lint"
-        ),
+        _python_part("ansible-lint", "lint the role", cache_bin().parent / "ansible/bin/ansible-lint", "ansible-lint"),
         _system_part("repmgr", "compare its failovers with quorate's", "postgresql-15 postgresql-15-repmgr", _find_repmgr),
         _system_part("Docker", "fail over and fence containers in a real Docker Engine", "docker.io", lambda: find_program("dockerd")),
         Part(

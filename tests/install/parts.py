@@ -62,6 +62,11 @@ def cache_bin() -> Path:
     return Path(base) / "quorate" / "bin"
 
 
+def versions_directory() -> Path:
+    """Return the cache directory that has one directory for each version that is not the distribution's."""
+    return cache_bin().parent / "versions"
+
+
 @contextmanager
 def scratch_directory() -> Iterator[Path]:
     """Yield a temporary directory in the cache, so that its contents can be renamed into place."""

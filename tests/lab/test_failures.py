@@ -105,9 +105,11 @@ RUNS = sorted({*((name, load(SCENARIOS / f"{name}.yaml").default_coordinator) fo
 
 @pytest.mark.timeout(RUN_TIMEOUT_S + 20)
 @pytest.mark.parametrize(("name", "coordinator"), [pytest.param(*each, marks=pytest.mark.smoke if each in SMOKE else ()) for each in RUNS])
-def test_scenario(name: str, coordinator: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_scenario(name: str, coordinator: str, monkeypatch: pytest.MonkeyPatch, pytestconfig: pytest.Config) -> None:
     if name == "clients/logical_subscriber":
         monkeypatch.setenv("PG_BIN", str(all_bin_dirs()[oldest_and_newest()[-1]]))
+    elif pytestconfig.option.versions == "newest" and load(SCENARIOS / f"{name}.yaml").backups:
+        monkeypatch.delenv("PG_BIN", raising=False)  # Debian 12's pgBackRest does not know the newest Postgres
     run(name, coordinator)
 
 

@@ -16,11 +16,15 @@ import pytest
 
 from agent.demo.disk_speed import is_slow
 from agent.toolkit.clock import SystemClock
+from tests.install import needs
+from tests.install.parts import CannotObtain
+from tests.install.versions import ENDS
 from tests.scratch import DEFAULT_TIER_BYTES, scratch_base
-from tests.shards import SHARDS, shard_of
+from tests.shards import SHARDS, shard_of, versions_of
 
 TESTS = Path(__file__).resolve().parents[1]
 DEFAULT_TESTS = "not extended"
+VERSIONS_LEFT_OUT = pytest.StashKey[str]()
 MAX_WORKERS = 4
 WORKERS_PER_CORE = 2
 """Many tests wait for a server."""
@@ -30,6 +34,25 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--default", action="store_true", help="run only the tests of make test, even in a named file or directory")
     parser.addoption("--smoke", action="store_true", help="run the tests of make smoke")
     parser.addoption("--shard", choices=SHARDS, metavar="NAME", help="run one shard of make test-all")
+    parser.addoption("--versions", choices=ENDS, help="use these servers of docs/install.md; default: the shard's, or the distribution's")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    option = config.option
+    is_requested = bool(option.versions)
+    option.versions = option.versions or (option.shard and versions_of(option.shard))
+    if option.versions and not hasattr(config, "workerinput"):  # the workers inherit the environment
+        try:
+            needs.use_versions(option.versions)
+        except CannotObtain as error:
+            if is_requested:
+                raise pytest.UsageError(str(error)) from None
+            config.stash[VERSIONS_LEFT_OUT] = f"the distribution's servers were used: {error}"
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
+    if VERSIONS_LEFT_OUT in config.stash:
+        terminalreporter.write_line(config.stash[VERSIONS_LEFT_OUT], yellow=True)
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -20,7 +20,7 @@ from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 
 from tests.install import client_libraries, debian, system
-from tests.install.conda import install_environment, install_program
+from tests.install.conda import install_environment, install_for_all_users, install_program
 from tests.install.golang import build, build_tools
 from tests.install.parts import (
     SBIN,
@@ -109,7 +109,8 @@ def use_versions(end: End) -> None:
     programs = {system: _require(f"{system} {version_of(system, end)}") for system in CONDA_SERVERS}
     if (etcd := f"etcd {version_of('etcd', end)}") in PARTS:
         programs["etcd"] = _require(etcd)
-    os.environ["PG_BIN"] = str(debian.for_all_users(programs.pop("PostgreSQL").parent))
+    del programs["PostgreSQL"]
+    os.environ["PG_BIN"] = str(install_for_all_users(f"postgresql={version_of('PostgreSQL', end)}") / "bin")
     directory = program_directory()
     for program in programs.values():
         for sibling in debian.for_all_users(program.parent).glob(f"{program.name.partition('-')[0]}*"):
@@ -331,7 +332,7 @@ def _newer_etcd(version: str) -> Part:
 
 
 def _conda_server(system: str, version: str) -> Part:
-    """Define a release of a server that is not on PATH. Postgres then reads the machine's time zones, below /usr."""
+    """Define a release of a server that is not on PATH."""
     package, program_name = CONDA_SERVERS[system]
     directory = versions_directory() / f"{package}-{version}"
     program = directory / "bin" / program_name
@@ -340,7 +341,7 @@ def _conda_server(system: str, version: str) -> Part:
         purpose="test the oldest or the newest version that the manual names",
         hint=f"put micromamba on PATH, and run python -m tests.install.needs '{system} {version}'",
         find=lambda: program if program.exists() else None,
-        obtain=lambda _: install_environment(directory, "--relocate-prefix=/usr", f"{package}={version}"),
+        obtain=lambda _: install_environment(directory, f"{package}={version}"),
         cost=f"micromamba create {package}={version} (up to 200 MB into the cache, about 15 s)",
     )
 

@@ -171,7 +171,7 @@ async def test_query_is_read_only_and_counts_only_where_a_promotion_would_not_he
     for query in ("SELECT * FROM cache", "SELECT pg_current_wal_lsn();"):
         assert await witness_of(pair, query=query).results() == EXCUSED
     standby.psql("SELECT pg_wal_replay_pause()")
-    eventually(lambda: standby.psql("SELECT pg_get_wal_replay_pause_state()") == "paused")
+    eventually(lambda: standby.psql("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'RecoveryPause'") == "1")
     (primary.data_dir / "words").touch()
     primary.psql("CREATE FUNCTION words() RETURNS text SECURITY DEFINER LANGUAGE sql AS $$SELECT pg_read_file('words')$$")
     witness = witness_of(pair, query="SELECT words()")

@@ -394,7 +394,8 @@ async def test_server_killed_during_a_session_is_reported(postgres: PostgresServ
 async def test_terminated_backend_is_reported(pair: tuple[PostgresServer, PostgresServer]) -> None:
     async with connected(pair[0].dsn()) as connection:
         pid = connection.info.backend_pid
-        pair[0].psql(f"SELECT pg_terminate_backend({pid}, 5000)")
+        pair[0].psql(f"SELECT pg_terminate_backend({pid})")
+        eventually(lambda: str(pid) not in pair[0].psql("SELECT pid FROM pg_stat_activity").split())
         with pytest.raises(ProbeFailed) as caught:
             await read_facts(connection, TIMEOUT_S)
     assert caught.value.failure.reason in {Reason.STOPPING, Reason.CLOSED}

@@ -148,7 +148,8 @@ async def test_standby_is_not_eligible_without_the_commits_that_a_restart_made_v
         for startup in startups:  # so that no new WAL receiver starts
             freeze(startup)
         try:
-            primary.psql("SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_replication")
+            primary.psql("SELECT pg_terminate_backend(pid) FROM pg_stat_replication")
+            await eventually_async(lambda: not primary.psql("SELECT pid FROM pg_stat_replication"))
             commit = asyncio.create_task(asyncio.to_thread(primary.psql, "INSERT INTO orders VALUES (1)"))
             waiting = "SELECT 1 FROM pg_stat_activity WHERE query ~ '^INSERT INTO orders' AND wait_event = 'SyncRep'"
             await eventually_async(lambda: primary.psql(waiting), WAIT_S, "the commit waits")

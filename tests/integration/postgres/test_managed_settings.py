@@ -130,6 +130,29 @@ async def test_new_data_directory_never_starts_without_its_parameters(node: Node
     assert node.server.psql("SHOW work_mem") == "5MB"
 
 
+async def test_nodes_are_admitted_to_a_running_server_as_they_join_and_leave(node: Node) -> None:
+    def configuration(address: str) -> Configuration:
+        tree = json.loads(node.text({}, ()))
+        tree["groups"]["main"]["postgres"]["admit_nodes"] = True
+        tree["nodes"]["witness"]["address"] = address
+        return parse(json.dumps(tree), "quorate.yaml", {})
+
+    admitted = "SELECT string_agg(address, ' ') FROM pg_hba_file_rules WHERE address LIKE '192.%' AND user_name = '{quorate}'"
+    node.server.start()
+    agent = postgres_service(configuration("192.0.2.13"), "main", "a")
+    agent.ask_other_nodes = node.no_other_node
+    node.adapters.append(agent)
+    agent.start_upkeep()
+
+    async def is_admitted() -> bool:
+        await agent.read(WAIT_LIMIT_S)
+        return node.server.psql(admitted) == "192.0.2.13"
+
+    await eventually_async(is_admitted)
+    await agent.apply_settings(configuration("192.0.2.14"))
+    assert node.server.psql(admitted) == "192.0.2.14"
+
+
 async def test_server_that_has_run_without_parameters_falls_back_to_none(node: Node) -> None:
     agent = node.new_agent({})
     await agent.start(Guard())

@@ -11,7 +11,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from agent.configuration.engine_section import redis_of
+from agent.configuration.engine_section import postgres_of, redis_of
 from agent.configuration.loader import load
 from agent.engines.instances import login_of
 from tests.plugins.left_out import require_part
@@ -71,12 +71,13 @@ def test_running_primary_is_detected_and_prepared(primary: PostgresServer, tmp_p
 
 @pytest.mark.parametrize("primary", oldest_and_newest()[-1:], indirect=True)
 def test_init_without_apply_only_prints_the_required_changes(primary: PostgresServer, tmp_path: Path) -> None:
+    rules = Path(primary.psql("SHOW hba_file")).read_text()
     result = init("--data-dir", primary.data_dir, "--node", "pg1", "--address", "127.0.0.1", "--output", tmp_path / "quorate.yaml")
     assert result.returncode == 0, result.stderr
     assert 'CREATE ROLE "quorate" LOGIN PASSWORD' in result.stdout
     assert (tmp_path / "monitor.password").read_text().strip() not in result.stdout
-    assert 'host  replication  "replicator"  127.0.0.1/32  scram-sha-256' in result.stdout
-    assert "quorate init" not in Path(primary.psql("SHOW hba_file")).read_text()
+    assert postgres_of(load(tmp_path / "quorate.yaml", {}).groups["pg-main"], "pg1").admit_nodes
+    assert Path(primary.psql("SHOW hba_file")).read_text() == rules
     assert tmp_path.stat().st_uid == os.geteuid(), "an existing directory keeps its owner"
 
 

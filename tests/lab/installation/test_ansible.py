@@ -1,8 +1,11 @@
-"""Follows docs/ansible.md on three Debian hosts under a write load: from release 0.4.0 to this checkout, without a failover."""
+"""Follows docs/ansible.md on three Debian hosts: creates a group, and takes one from release 0.4.0 to this checkout without a failover."""
 
 from __future__ import annotations
 
 import hashlib
+import os
+import re
+import shlex
 import shutil
 import subprocess
 from dataclasses import dataclass
@@ -11,14 +14,16 @@ from pathlib import Path
 import pytest
 
 from tests.install.needs import DEBIAN_PYTHONS
-from tests.lab.installation.debian.ansible import Run, environment, interrupt_playbook, run_playbook
-from tests.lab.installation.debian.group import POSTMASTER, THREE_HOSTS, history, status
+from tests.lab.engines.postgres_template import LEFT_BY_AN_APPLICATION
+from tests.lab.installation.debian.ansible import Run, connection_settings, environment, interrupt_playbook, playbook_program, run_playbook
+from tests.lab.installation.debian.group import POSTMASTER, THREE_HOSTS, findings, history, install_etcd, status
 from tests.lab.installation.debian.hosts import DebianHosts, debian_hosts
 from tests.lab.installation.debian.load import write_load
 from tests.lab.installation.debian.manual import manual_script
 from tests.lab.installation.debian.package import build_package
 from tests.lab.network import ROOT
 from tests.plugins.left_out import left_out, require_part
+from tests.polling import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(1800)]
 
@@ -26,12 +31,19 @@ RELEASE = "526c6d39"
 ALL = set(THREE_HOSTS)
 QUICKLY = ("-e", "quorate_settle_s=5")
 SECRETS = ("peer.key", "monitor.password", "replication.password", "operator.token")
+USES_OF_THE_COORDINATOR = {
+    "etcd": ("etcdctl put other 1", "etcdctl del other"),
+    "consul": ("echo 'datacenter = \"other\"' > /etc/consul.d/other.hcl", "rm /etc/consul.d/other.hcl"),
+}
 
 
 def test_the_role_passes_ansible_lint(tmp_path: Path) -> None:
     directory = shutil.copytree(ROOT / "config/ansible", tmp_path / "ansible")
-    command = [require_part("Ansible").with_name("ansible-lint"), "--offline", "--strict", "--profile", "production"]
-    result = subprocess.run(command, check=False, capture_output=True, text=True, cwd=directory, env=environment(tmp_path), timeout=600)
+    program = require_part("ansible-lint")
+    command = [program, "--offline", "--strict", "--profile", "production"]
+    result = subprocess.run(
+        command, check=False, capture_output=True, text=True, cwd=directory, env=environment(program, tmp_path), timeout=600
+    )
     assert result.returncode == 0, result.stdout + result.stderr
 
 
@@ -48,13 +60,14 @@ def released_package(tmp_path: Path) -> Path:
 
 @dataclass(frozen=True)
 class Workstation:
+    program: Path
     hosts: DebianHosts
     directory: Path
     secrets: list[str]
 
     def play(self, *options: str, succeeds: bool = True) -> Run:
         """Run the playbook as verbosely as a user might, and assert that it shows no secret."""
-        run = run_playbook(self.hosts, self.directory, "--diff", "-vvv", "--vault-password-file", "vault", *options)
+        run = run_playbook(self.program, self.hosts, self.directory, "--diff", "-vvv", "--vault-password-file", "vault", *options)
         (self.directory / "last.log").write_text(run.output, encoding="utf-8")
         assert (run.exit_code == 0) is succeeds, f"see {self.directory / 'last.log'}"
         assert not [secret for secret in self.secrets if secret in run.output]
@@ -66,7 +79,9 @@ class Workstation:
         def is_copied() -> bool:
             return text in self.hosts.run_on("pg2", "cat /etc/quorate/quorate.yaml")
 
-        interrupt_playbook(self.hosts, self.directory, is_copied, "--vault-password-file", "vault", "-e", "quorate_settle_s=600")
+        interrupt_playbook(
+            self.program, self.hosts, self.directory, is_copied, "--vault-password-file", "vault", "-e", "quorate_settle_s=600"
+        )
 
     def edit(self, old: str, new: str) -> None:
         file = self.directory / "etc/quorate.yaml"
@@ -83,38 +98,40 @@ class Workstation:
         return sorted(times, key=lambda name: int(times[name]))
 
 
-def prepare(hosts: DebianHosts, directory: Path, package: Path) -> Workstation:
-    """Do steps 1 to 3 of the manual. The primary has this checkout's package, because 0.4.0 has no role to supply."""
+def prepare(hosts: DebianHosts, directory: Path, package: Path, released_package: Path) -> Workstation:
+    """Write the files with 0.4.0, and collect them. The primary then has this checkout's package, because 0.4.0 has no role to supply."""
+    program = playbook_program("oldest")
     hosts.run_on("edge1", "apt-get -y -q purge 'postgresql*' && userdel postgres")
     for name in ("pg1", "pg2"):
         hosts.run_on(name, "cd /etc/postgresql/15/main; echo manual > start.conf; echo \"listen_addresses = '*'\" > conf.d/quorate.conf")
     hosts.run_on("pg2", "pg_ctlcluster 15 main stop; rm -r /var/lib/postgresql/15/main")
-    hosts.shell(f"scp {package} pg1:/tmp/quorate.deb")
+    hosts.shell(f"scp {released_package} pg1:/tmp/quorate.deb; scp {package} pg1:/tmp/new.deb")
     hosts.run_on("pg1", "pg_ctlcluster 15 main restart && dpkg -i /tmp/quorate.deb")
     nodes = "--member pg2=192.0.2.12 --witness edge1=192.0.2.13"
     hosts.run_on("pg1", f"quorate init --yes --apply {nodes} --vip 192.0.2.100/24 --consul-config /etc/quorate/consul.hcl")
+    hosts.run_on("pg1", "dpkg -i /tmp/new.deb")
     hosts.shell("ssh pg1 tar -C /etc -c postgresql/15/main/pg_hba.conf | ssh pg2 tar -C /etc -x")
     for name in THREE_HOSTS:
         hosts.shell(
-            f"ssh pg1 cat /etc/quorate/consul.hcl | ssh {name} 'cat > /etc/consul.d/consul.hcl; systemctl enable --now --no-block consul'"
+            f"ssh pg1 cat /etc/quorate/consul.hcl | ssh {name} 'cat >> /etc/consul.d/consul.hcl; systemctl enable --now --no-block consul'"
         )
     directory.mkdir()
     (directory / package.name).symlink_to(package)
-    hosts.shell(f"set -eu\n{manual_script('Set it up', 'ansible.md')}", directory)
+    hosts.shell(f"set -eu\n{manual_script('Manage an existing installation', 'ansible.md')}", directory)
     contents = [(directory / "etc" / name).read_bytes() for name in SECRETS]
     checksums = [hashlib.sha1(content, usedforsecurity=False).hexdigest() for content in contents]
     (directory / "vault").write_text("a test", encoding="ascii")
-    encrypt = [require_part("Ansible").with_name("ansible-vault"), "encrypt", "--vault-password-file", "vault", "etc/peer.key"]
+    encrypt = [program.with_name("ansible-vault"), "encrypt", "--vault-password-file", "vault", "etc/peer.key"]
     subprocess.run(
-        encrypt, check=True, stdin=subprocess.DEVNULL, capture_output=True, cwd=directory, env=environment(directory), timeout=120
+        encrypt, check=True, stdin=subprocess.DEVNULL, capture_output=True, cwd=directory, env=environment(program, directory), timeout=120
     )
-    return Workstation(hosts, directory, [*(content.decode().strip() for content in contents), *checksums])
+    return Workstation(program, hosts, directory, [*(content.decode().strip() for content in contents), *checksums])
 
 
 @pytest.mark.usefixtures("namespaces")
 def test_the_role_installs_upgrades_and_reconfigures_without_a_failover(package: Path, released_package: Path, tmp_path: Path) -> None:
     with debian_hosts(THREE_HOSTS, require_part("Debian 12"), in_memory=True) as hosts:
-        workstation = prepare(hosts, tmp_path / "workstation", package)
+        workstation = prepare(hosts, tmp_path / "workstation", package, released_package)
         postmaster = hosts.run_on("pg1", POSTMASTER)
         released = ("-e", f"quorate_package={released_package}")
         assert workstation.play(*released, "--check").changed_hosts == ALL
@@ -174,3 +191,42 @@ def assert_harmful_change_stops_at_the_first_host(workstation: Workstation) -> N
     assert [name for name in THREE_HOSTS if times[name] != untouched[name]] == ["pg2"]
     assert workstation.hosts.run_on("pg2", "ls /var/cache/quorate") == "quorate.deb"
     workstation.edit(harmful, "address: 192.0.2.100/24")
+
+
+@pytest.mark.usefixtures("namespaces")
+@pytest.mark.parametrize(("coordinator", "end"), [("etcd", "oldest"), ("consul", "newest")])
+def test_the_role_creates_a_group_and_touches_nothing_that_is_in_use(coordinator, end, package: Path, tmp_path: Path) -> None:
+    program = playbook_program(end)
+    (tmp_path / package.name).symlink_to(package)
+    script = manual_script("Create a group", "ansible.md").replace("=etcd", f"={coordinator}")
+    with debian_hosts(THREE_HOSTS, require_part("Debian 12"), in_memory=True) as hosts:
+        hosts.run_on("edge1", "apt-get -y -q purge 'postgresql*' && userdel postgres")
+        for name in THREE_HOSTS if coordinator == "etcd" else ():
+            install_etcd(hosts, name)
+        if coordinator == "consul":
+            hosts.run_on("pg1", "pg_conftool set listen_addresses '*' && systemctl restart postgresql")
+            hosts.sql("pg1", f"CREATE TABLE orders AS SELECT 42; CREATE ROLE plain; {LEFT_BY_AN_APPLICATION.replace('quorate', 'plain')}")
+        postmaster = hosts.run_on("pg1", POSTMASTER)
+        variables = environment(program, tmp_path) | connection_settings(hosts)
+        exports = shlex.join(f"{name}={value}" for name, value in variables.items() if os.environ.get(name) != value)
+        use, release = USES_OF_THE_COORDINATOR[coordinator]
+
+        hosts.sql("pg2", "CREATE TABLE precious AS SELECT 1")
+        hosts.run_on("edge1", use)
+        refusal = hosts.try_shell(f"set -eu; export {exports}\n{script}", tmp_path)
+        assert set(re.findall(r"^fatal: \[(\w+)]", refusal.stdout, re.MULTILINE)) == {"pg2", "edge1"}, refusal.stdout
+        assert (refusal.returncode, Run(0, refusal.stdout).changed_hosts) == (2, set())
+        hosts.sql("pg2", "DROP TABLE precious")
+        hosts.run_on("edge1", release)
+
+        run = run_playbook(program, hosts, tmp_path)
+        assert run.exit_code == 0, run.output[-5000:]
+        eventually(lambda: [findings(hosts, name) for name in THREE_HOSTS] == [[]] * 3)
+        if coordinator == "consul":
+            assert (hosts.run_on("pg1", POSTMASTER), hosts.sql("pg2", "TABLE orders")) == (postmaster, "42")
+        assert {path.stat().st_mode & 0o077 for path in (tmp_path / "etc", *(tmp_path / "etc" / name for name in SECRETS))} == {0}
+        assert run_playbook(program, hosts, tmp_path).changed_hosts == set()
+        hosts.sql("pg1", "CREATE TABLE invoices AS SELECT 7")
+        hosts.hosts["pg1"].crash()
+        hosts.retry_on("edge1", "quorate status | grep 'primary: pg2'")
+        assert hosts.sql("pg2", "TABLE invoices") == "7"

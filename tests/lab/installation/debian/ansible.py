@@ -10,6 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
+from tests.install.versions import End, version_of
 from tests.lab.installation.debian.hosts import DebianHosts
 from tests.plugins.left_out import require_part
 from tests.polling import WAIT_LIMIT_S, eventually
@@ -30,9 +31,13 @@ class Run:
         return set(re.findall(r"^(\S+) +: ok=\d+ +changed=[1-9]", self.output, re.MULTILINE))
 
 
-def environment(directory: Path) -> dict[str, str]:
-    """Return the variables with which Ansible finds its own programs, and writes only to `directory`."""
-    path = f"{require_part('Ansible').parent}{os.pathsep}{os.environ['PATH']}"
+def playbook_program(end: End) -> Path:
+    return require_part(f"ansible-core {version_of('ansible-core', end)}")
+
+
+def environment(program: Path, directory: Path) -> dict[str, str]:
+    """Return the variables with which `program` finds the others of Ansible, and writes only to `directory`."""
+    path = f"{program.parent}{os.pathsep}{os.environ['PATH']}"
     return os.environ | {"PATH": path, "HOME": str(directory), "LC_ALL": "C.UTF-8", "ANSIBLE_NOCOLOR": "1"}
 
 
@@ -48,15 +53,15 @@ def connection_settings(hosts: DebianHosts) -> dict[str, str]:
     }
 
 
-def _command(*options: str) -> list[str]:
-    return [str(require_part("Ansible")), "-i", "inventory.ini", "quorate.yml", *options]
+def _command(program: Path, *options: str) -> list[str]:
+    return [str(program), "-i", "inventory.ini", "quorate.yml", *options]
 
 
-def interrupt_playbook(hosts: DebianHosts, directory: Path, condition: Callable[[], bool], *options: str) -> None:
+def interrupt_playbook(program: Path, hosts: DebianHosts, directory: Path, condition: Callable[[], bool], *options: str) -> None:
     """Start the playbook, and press Ctrl-C once the condition is true."""
-    variables = environment(directory) | connection_settings(hosts)
+    variables = environment(program, directory) | connection_settings(hosts)
     quiet = {"stdin": subprocess.DEVNULL, "stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
-    with subprocess.Popen(_command(*options), cwd=directory, env=variables, process_group=0, **quiet) as playbook:
+    with subprocess.Popen(_command(program, *options), cwd=directory, env=variables, process_group=0, **quiet) as playbook:
         try:
             eventually(condition, 600, min_pause_s=0.5)
             os.killpg(playbook.pid, signal.SIGINT)
@@ -65,16 +70,16 @@ def interrupt_playbook(hosts: DebianHosts, directory: Path, condition: Callable[
             playbook.kill()
 
 
-def run_playbook(hosts: DebianHosts, directory: Path, *options: str) -> Run:
+def run_playbook(program: Path, hosts: DebianHosts, directory: Path, *options: str) -> Run:
     result = subprocess.run(
-        _command(*options),
+        _command(program, *options),
         check=False,
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,
         cwd=directory,
-        env=environment(directory) | connection_settings(hosts),
+        env=environment(program, directory) | connection_settings(hosts),
         timeout=900,
     )
     return Run(result.returncode, result.stdout)

@@ -9,7 +9,6 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from agent.reporting.status import StatusDocument, from_json
-from tests.install import debian
 from tests.lab.installation.debian.hosts import DebianHosts, debian_hosts
 from tests.lab.installation.debian.manual import manual_script
 from tests.plugins.left_out import require_part
@@ -41,12 +40,9 @@ def three_hosts_script(coordinator: str) -> str:
 
 
 def install_etcd(hosts: DebianHosts, name: str) -> None:
-    """Install the programs and the unit of Debian's package, and start a cluster of one as that package does."""
-    unit = debian.find_file("etcd-server", "lib/systemd/system/etcd.service") or debian.find_file("etcd-server", "usr/lib/*/*/etcd.service")
-    hosts.shell(f"scp {unit} {name}:/lib/systemd/system/etcd.service")
-    for program in ("etcd", "etcdctl"):
-        hosts.shell(f"scp {require_part('etcd').with_name(program)} {name}:/usr/bin/{program}")
-    hosts.run_on(name, "chmod +x /usr/bin/etcd* && useradd --system --create-home --home /var/lib/etcd etcd && systemctl enable --now etcd")
+    """Install Debian's packages, which start a cluster of one."""
+    hosts.shell(f"tar -C {require_part('etcd packages')} -c . | ssh {name} 'mkdir /tmp/etcd && tar -C /tmp/etcd -x'")
+    hosts.run_on(name, "dpkg -i /tmp/etcd/*.deb")
 
 
 def status(hosts: DebianHosts, host: str) -> StatusDocument:

@@ -1,7 +1,15 @@
 ---
+# No block of this role may have `always`, with which ansible-core before 2.17 continues on the other hosts after a failure.
 - name: Bring every host up to date, and stop everywhere at the first failure
   any_errors_fatal: true
   block:
+    - name: Check the play
+      ansible.builtin.import_tasks: check_play.yml
+
+    - name: Create a new group
+      ansible.builtin.include_tasks: create_group.yml
+      when: quorate_is_new_group | bool
+
     - name: Read the state of the hosts
       ansible.builtin.import_tasks: inspect.yml
 

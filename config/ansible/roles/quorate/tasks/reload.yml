@@ -32,12 +32,13 @@
         - name: Put the previous files back
           ansible.builtin.shell: >-
             cp -aT {{ quorate_previous }}/etc /etc/quorate/. && quorate config reload --node {{ quorate_node | quote }}
+            && rm -r {{ quorate_previous }}
           changed_when: true
 
         - name: Stop
           ansible.builtin.fail:
             msg: "{{ inventory_hostname }} has its previous files again, because of the error above. No further host was changed."
-  always:
+
     - name: Remove the copy of the previous files
       ansible.builtin.file:
         path: "{{ quorate_previous }}"

@@ -50,14 +50,19 @@
       register: quorate_check
       failed_when: false
       changed_when: false
-  always:
-    - name: Remove the temporary directory
-      ansible.builtin.file:
-        path: "{{ quorate_stage.path }}"
-        state: absent
-      when: quorate_stage.path is defined
-      changed_when: false
-      diff: false
+  rescue:
+    - name: Note the failure
+      ansible.builtin.set_fact:
+        quorate_check: {rc: 1, stderr_lines: ["{{ ansible_failed_result.msg | default('See the error above.') }}"]}
+
+- name: Remove the temporary directory
+  ansible.builtin.file:
+    path: "{{ quorate_stage.path }}"
+    state: absent
+  when: quorate_stage.path is defined
+  changed_when: false
+  check_mode: false
+  diff: false
 
 - name: Stop if the configuration is not valid
   ansible.builtin.fail:

@@ -13,3 +13,8 @@ quorate_status_command: [quorate, status, --node, "{{ quorate_node }}", --output
 quorate_groups: "{{ (quorate_status.stdout | from_json).groups if quorate_status.rc == 0 else [] }}"
 quorate_led_groups: "{{ quorate_groups | selectattr('leader', 'eq', quorate_node) | list }}"
 quorate_new_problems: "{{ lookup('ansible.builtin.template', 'new_problems.j2') | default('', true) | trim }}"
+quorate_is_new_group: "{{ quorate_primary is defined and (quorate_files ~ '/quorate.yaml') is not file }}"
+# What examine_host.sh prints: the cluster's version, name and data directory, and whether a primary listens on its address.
+quorate_cluster: "{{ quorate_examined.stdout.split() }}"
+quorate_primary_cluster: "{{ hostvars[quorate_primary].quorate_examined.stdout.split() }}"
+quorate_cluster_dir: /etc/postgresql/{{ quorate_cluster[0] }}/{{ quorate_cluster[1] }}

@@ -12,10 +12,11 @@ import pytest
 import trustme
 
 from tests.lab.installation.debian import peer_request, tls
-from tests.lab.installation.debian.group import HEALTHY, THREE_HOSTS, findings, install_etcd, leader, three_hosts
+from tests.lab.installation.debian.group import HEALTHY, THREE_HOSTS, findings, install_etcd, leader, status, three_hosts
 from tests.lab.installation.debian.hosts import DebianHosts
 from tests.lab.installation.debian.load import WriteLoad, redis_load, write_load
 from tests.lab.installation.debian.manual import manual_script
+from tests.lab.installation.debian.pager import Pager
 from tests.lab.network import ROOT
 from tests.plugins.left_out import require_part
 from tests.polling import eventually
@@ -28,14 +29,16 @@ ETCD_PEERS = 2380
 POSTGRES = 5432
 REDIS = 6379
 SERVERS = {"consul": "consul operator raft list-peers", "etcd": "etcdctl member list"}
+SLOW_COPY = """cd /usr/lib/postgresql/15/bin; mv pg_basebackup real
+printf '#!/bin/sh\\nexec %s/real --max-rate=200k "$@"\\n' "$PWD" > pg_basebackup; chmod +x pg_basebackup"""
+"""The copy takes two minutes, as that of a larger database would."""
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(1800), pytest.mark.usefixtures("namespaces")]
 
 
 @pytest.mark.parametrize("coordinator", ["consul", "etcd"])
 def test_the_group_survives_the_next_host_failure_after_each_replacement(coordinator: str, package: Path, tmp_path: Path) -> None:
-    seat = {"consul": "Its seat in Consul", "etcd": "Its seat in etcd"}[coordinator]
-    new_address = manual_script("Replace a dead host", PAGE) + manual_script(seat, PAGE)
+    new_address = new_host_script("Replace a dead host", coordinator)
     same_address = re.sub("host=pg2 .*", "host=pg1 old=192.0.2.11 new=192.0.2.11 members=pg2 witnesses=edge1", new_address)
     with three_hosts(package, require_part("Debian 12"), coordinator) as hosts, write_load(hosts, tmp_path) as load:
         assert hosts.try_shell(new_address, package.parent).returncode == 1, "pg2 is not a new host"
@@ -49,6 +52,52 @@ def test_the_group_survives_the_next_host_failure_after_each_replacement(coordin
                 hosts.shell(script, package.parent)
             assert server_addresses(hosts, coordinator) == ["192.0.2.11", "192.0.2.13", "192.0.2.22"]
             lose_primary(load, primary, name)
+
+
+def new_host_script(heading: str, coordinator: str) -> str:
+    seat = {"consul": "Its seat in Consul", "etcd": "Its seat in etcd"}[coordinator]
+    return "".join(manual_script(part, PAGE) for part in (heading, "Set up the new host", seat))
+
+
+@pytest.mark.parametrize("coordinator", ["consul", "etcd"])
+def test_members_and_secrets_change_without_a_page(coordinator: str, package: Path, tmp_path: Path) -> None:
+    with three_hosts(package, require_part("Debian 12"), coordinator) as hosts, write_load(hosts, tmp_path) as load:
+        pager = Pager(hosts, tmp_path)
+        pager.subscribe()
+        old_password = hosts.run_on("pg1", "cat /etc/quorate/monitor.password")
+        load.run_procedure("Rotate the Postgres passwords")
+        login = f"ssh pg1 PGPASSWORD={old_password} psql -h 192.0.2.12 -U quorate postgres -l"
+        assert hosts.try_shell(login).returncode == 2
+        assert [notice for notice in pager.notices() if notice["stage"] == "began"] == []
+
+        hosts.add("pg3", 14)
+        if coordinator == "etcd":
+            install_etcd(hosts, "pg3")
+        hosts.run_on("pg3", SLOW_COPY)
+        with load.procedure("Add a member"):
+            hosts.shell(new_host_script("Add a member", coordinator), package.parent)
+        assert {"pg3-pg-main-alive", "pg3-pg-main-deep", "pg3-pg-main-disk"} <= {check.name for check in status(hosts, "pg3").checks}
+        assert pager.pages() == []
+
+        with load.procedure("Remove a member"):
+            hosts.shell(manual_script("Remove a member", PAGE))
+            hosts.power_off("pg2")
+        assert server_addresses(hosts, coordinator) == ["192.0.2.11", "192.0.2.13", "192.0.2.14"]
+        assert hosts.sql("pg1", "SELECT count(*) FROM pg_hba_file_rules WHERE address = '192.0.2.12'") == "0"
+
+        with load.procedure("Change a host's address"):
+            hosts.run_on("pg1", "quorate status | grep 'primary: pg3' || quorate switchover pg-main --to pg3 --yes")
+            hosts.run_on("pg1", "systemctl stop quorate.target && pg_ctlcluster 15 main stop")
+            hosts.run_on("pg1", "ip address del 192.0.2.11/24 dev eth0; ip address add 192.0.2.21/24 dev eth0")
+            hosts.shell(manual_script("Change a host's address", PAGE).replace("pg2", "pg3"))
+        assert server_addresses(hosts, coordinator) == ["192.0.2.13", "192.0.2.14", "192.0.2.21"]
+
+        if coordinator == "consul":
+            with load.procedure("Turn on Consul's ACLs"):
+                hosts.shell(manual_script("Turn on Consul's ACLs", PAGE).replace("pg2", "pg3"))
+            assert {hosts.try_shell(f"ssh {name} consul kv put quorate/other 1").returncode for name in hosts.running()} == {1}
+        assert pager.pages() == []
+        lose_primary(load, "pg3", "pg1")
 
 
 def lose_primary(load: WriteLoad, primary: str, successor: str) -> None:

@@ -5,6 +5,8 @@
         hosts.reboot("pg1")
 
 Scripts run outside the hosts, and reach them with substitutes for `ssh` and `scp`. Host names are fully qualified: pg1.example.test.
+Unlike a real host, each has its address before systemd starts, no resolver, no timers and the locale C. The tests that depend on one of
+these change it. The `ssh` has no login session, and accepts no options.
 """
 
 from __future__ import annotations
@@ -19,6 +21,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+from tests.lab.engines.postgres_template import OPERATOR_OPTIONS
 from tests.lab.faults import cgroups, disks
 from tests.lab.network import Host, Network
 from tests.lab.priority import high_cpu_share
@@ -51,7 +54,7 @@ class DebianHosts:
     network: Network
     tree: Path
     tools_dir: Path
-    full_names: Mapping[str, str]
+    full_names: dict[str, str]
 
     @property
     def hosts(self) -> Mapping[str, Host]:
@@ -94,7 +97,9 @@ class DebianHosts:
         self.shell(shlex.join(("ssh", host, f"until {command}; do sleep 0.5; done")), timeout_s=120)
 
     def sql(self, host: str, statement: str, port: int = 5432) -> str:
-        return self.run_on(host, f"runuser -u postgres -- psql -p {port} -qAtc {shlex.quote(statement)}")
+        return self.run_on(
+            host, f"PGOPTIONS={shlex.quote(OPERATOR_OPTIONS)} runuser -u postgres -- psql -p {port} -qAtc {shlex.quote(statement)}"
+        )
 
     def processes(self, host: str, unit: str) -> list[int]:
         """Return the pids of a service's processes, as seen from this process."""
@@ -131,6 +136,11 @@ class DebianHosts:
     def replace(self, name: str, number: int) -> None:
         """Boot a newly installed host at 192.0.2.`number`, under the name of one that is down."""
         shutil.rmtree(self.network.directory / f"{name}.disk")
+        self.add(name, number)
+
+    def add(self, name: str, number: int) -> None:
+        """Boot a further host at 192.0.2.`number`, or give that address to one that is down."""
+        self.full_names.setdefault(name, f"{name}.{DOMAIN}")
         self.network.add(name, number)
         self.start_systemd(name)
         self.wait_for_boot(name)

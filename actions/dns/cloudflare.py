@@ -10,6 +10,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
+from ipaddress import ip_address, ip_network
 from itertools import zip_longest
 from typing import Annotated, Any, ClassVar, Literal
 
@@ -20,6 +21,7 @@ from actions.dns.http_api import HttpApi, error_detail
 from actions.dns.name_servers import Answer, NameServer, parse_name_servers, served_state
 from actions.dns.options import NameServerOptions, ZonedOptions
 from actions.dns.records import (
+    ADDRESS_TYPES,
     TARGET_TYPES,
     Change,
     DesiredSets,
@@ -31,13 +33,14 @@ from actions.dns.records import (
     normalise_name,
     normalise_value,
 )
-from actions.dns.zone import DnsEndpoint
+from actions.dns.zone import DnsEndpoint, leader_addresses
 from actions.endpoint import AccessUnknown, EndpointState, Leader, RateLimited
 from actions.proxies.options import BaseUrl
 from actions.secret_file import read_credential
 from agent.toolkit.clients.http_response import SUCCESS_STATUSES
 from agent.toolkit.option_types import AbsolutePath
 from agent.toolkit.security.tls_options import TlsOptions
+from agent.toolkit.text import clean
 from agent.toolkit.waiting import gather_or_cancel
 
 AUTOMATIC_TTL = 1
@@ -45,6 +48,7 @@ AUTOMATIC_TTL = 1
 PAGE_SIZE = 1000
 PROXY_SETTINGS = {True: "proxied", False: "not proxied"}
 INHERITED_PROPERTIES = ("proxied", "comment", "tags")
+PRIVATE_NETWORKS = tuple(map(ip_network, ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7")))
 UNUSED_RECORD_ID = "0" * 32
 MALFORMED_TOKEN = 6003
 NO_SUCH_ZONE = 7003
@@ -98,6 +102,8 @@ class Cloudflare(DnsEndpoint[CloudflareOptions]):
         self._records_path = f"/zones/{options.zone_id}/dns_records"
         self._api = HttpApi("Cloudflare", options.url, self._headers, options.client_tls)
         self._is_zone_large = False
+        self._allows_private_address = False
+        """Remembered, because the rate limit leaves an access test only one request."""
 
     def _headers(self) -> Mapping[str, str]:
         token = read_credential("token_file", self._options.token_file, "CLOUDFLARE_API_TOKEN")
@@ -172,6 +178,8 @@ class Cloudflare(DnsEndpoint[CloudflareOptions]):
         return replace(state, warning=f"only the epoch is verified at the name servers, because {name} is {hidden[name]}")
 
     async def write(self, changes: tuple[Change, ...], current: Listing) -> None:
+        if not current.records:
+            await self._verify_zone()
         batch: dict[str, list[dict[str, object]]] = {"deletes": [], "patches": [], "posts": []}
         for change in changes:
             siblings = (records for key, records in current.records.items() if key.name == change.key.name)
@@ -179,6 +187,17 @@ class Cloudflare(DnsEndpoint[CloudflareOptions]):
             for operation, body in self._operations(change, model.source[0] if model else {}):
                 batch[operation].append(body)
         await self._api.request_json("POST", f"{self._records_path}/batch", batch)
+
+    async def _verify_zone(self) -> None:
+        """Cloudflare takes a name outside the zone for a relative one, and creates it. A token need not be able to read the zone's name."""
+        try:
+            name = normalise_name((await self._api.request_json("GET", f"/zones/{self._options.zone_id}"))["result"]["name"])
+        except RateLimited:
+            raise
+        except (ActionError, AttributeError, KeyError, TypeError):
+            return
+        if not all(f".{each}".endswith(f".{name}") for each in self._options.full_names):
+            raise ActionError(f"zone_id is that of {clean(name)}; set it to the ID of {self._options.zone}")
 
     def _operations(self, change: Change, model: Mapping[str, Any]) -> Iterator[tuple[str, dict[str, object]]]:
         """Pair the existing records with the new values, equal ones first. A new record has the properties of `model`."""
@@ -194,8 +213,9 @@ class Cloudflare(DnsEndpoint[CloudflareOptions]):
             else:
                 yield "patches", {"id": existing[old]["id"], **self._record_body(change.key, new, existing[old])}
 
-    async def verify_access(self, candidate: Leader) -> None:  # noqa: ARG002 - the token applies to all names
+    async def verify_access(self, candidate: Leader) -> None:
         """Delete a record that does not exist, which only a token that may write gets to know."""
+        await self._verify_proxy_target(candidate)
         response = await self._api.request("POST", f"{self._records_path}/batch", {"deletes": [{"id": UNUSED_RECORD_ID}]})
         errors = response.body.get("errors") if isinstance(response.body, dict) else None
         codes = {error.get("code") for error in errors or () if isinstance(error, dict)}
@@ -203,6 +223,18 @@ class Cloudflare(DnsEndpoint[CloudflareOptions]):
             return
         sentence = f"Cloudflare returned HTTP {response.status}{error_detail(response.body)}"
         raise ActionError(sentence) if codes & {MALFORMED_TOKEN, NO_SUCH_ZONE} else AccessUnknown(sentence)
+
+    async def _verify_proxy_target(self, candidate: Leader) -> None:
+        """Cloudflare rejects a proxied record with a private address. A zone that already has one is evidently exempt."""
+        targets = leader_addresses(self._options, candidate)
+        private = sorted(value for kind, values in targets.items() for value in values if _is_private(kind, value))
+        if not private or self._options.proxied is False or self._allows_private_address:
+            return
+        record_sets = (await self.read(self._keys)).records.items()
+        proxied = [(key.type, value) for key, records in record_sets if _is_proxied(records.source) for value in records.values]
+        if (proxied or self._options.proxied) and not any(_is_private(*each) for each in proxied):
+            raise ActionError(f"Cloudflare cannot proxy the private address {private[0]}; list a public one in `addresses`")
+        self._allows_private_address = True
 
     def _record_body(self, key: RecordKey, value: str, model: Mapping[str, Any]) -> dict[str, object]:
         if key.type is RecordType.TXT:
@@ -213,6 +245,10 @@ class Cloudflare(DnsEndpoint[CloudflareOptions]):
 
     async def close(self) -> None:
         await self._api.close()
+
+
+def _is_private(kind: RecordType, value: str) -> bool:
+    return kind in ADDRESS_TYPES and any(ip_address(value) in network for network in PRIVATE_NETWORKS)
 
 
 def _is_proxied(records: list[dict[str, Any]]) -> bool:

@@ -1,6 +1,11 @@
 """A fake of Cloudflare's DNS API over real HTTP: the records of one zone, atomic batches, tokens, a rate limit and a name server.
 
-It follows the documentation of api.cloudflare.com/client/v4 and rejects the same requests. It runs in the test's event loop.
+It runs in the test's event loop. The sources are cloudflare/cloudflare-docs (dns/manage-dns-records/how-to/batch-record-changes.mdx),
+cloudflare/cloudflare-python (types/dns/record_list_params.py), and users' reports for a private address behind the proxy
+(kubernetes-sigs/external-dns#6556) and for a name outside the zone (michaelkourlas/node-cloudflare-dynamic-dns#7).
+
+Unlike Cloudflare, it publishes a batch's records together, counts no requests, and has no limit on the size of a batch (200 on the free
+plan). These sources do not confirm the error code for deleting an unknown record, on which the access test relies.
 """
 
 from __future__ import annotations
@@ -10,14 +15,17 @@ import itertools
 import math
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from ipaddress import ip_address, ip_network
 from typing import Any
 
 from aiohttp import web
 
+from tests.servers.name_servers import ZONE
 from tests.servers.substitute_dns import name_server
 
 ZONE_ID = "0123456789abcdef0123456789abcdef"
 PROXY_ADDRESS = "203.0.113.80"
+PRIVATE_NETWORKS = tuple(map(ip_network, ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7")))
 
 
 class Cloudflare:
@@ -25,6 +33,7 @@ class Cloudflare:
 
     def __init__(self, token: str) -> None:
         self.token = token
+        self.zone = ZONE
         self.records: dict[str, dict[str, Any]] = {}
         self.published: dict[str, dict[str, Any]] | None = None
         """What the name server has, if it lags behind."""
@@ -59,8 +68,12 @@ class Cloudflare:
             self.busy -= 1
             return web.json_response({"success": False}, status=429, headers={"Retry-After": "7"})
         if request.path == f"/zones/{ZONE_ID}":  # the port, which a real zone does not have, leads to the fake's name server
-            return _api_response(200, {"name_servers": [self.name_server]}) if self.may_read_zone else _api_response(403, error="Denied")
-        if not request.path.startswith(f"/zones/{ZONE_ID}/dns_records"):
+            zone = {"name": self.zone, "name_servers": [self.name_server]}
+            return _api_response(200, zone) if self.may_read_zone else _api_response(403, error="Denied")
+        if (request.method, request.path.removeprefix(f"/zones/{ZONE_ID}")) not in (
+            ("GET", "/dns_records"),
+            ("POST", "/dns_records/batch"),
+        ):
             return _api_response(404, error="Could not route to the zone", code=7003)
         if request.method == "GET":
             query = request.query
@@ -85,6 +98,8 @@ class Cloudflare:
                 if operation == "deletes":
                     continue
                 new = old | change
+                if not f".{new['name']}".endswith(f".{self.zone}"):
+                    new["name"] += f".{self.zone}"
                 if error := self._error_in(old, new):
                     return _api_response(400, error=error)
                 if old:
@@ -99,6 +114,8 @@ class Cloudflare:
             return "The type of a record cannot be changed."
         if new["ttl"] != 1 and new["ttl"] < 60:
             return "TTL must be between 60 and 86400 seconds, or 1 for Automatic."
+        if new.get("proxied") and new["type"] != "CNAME" and any(ip_address(new["content"]) in each for each in PRIVATE_NETWORKS):
+            return "A private address cannot be proxied."
         if any((record["type"], record["content"]) == (new["type"], new["content"]) for record in others):
             return "An identical record already exists."
         if others and "CNAME" in (*(record["type"] for record in others), new["type"]):

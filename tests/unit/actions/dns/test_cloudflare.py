@@ -35,14 +35,20 @@ def options(server: Cloudflare, name: str | tuple[str, ...] = "db", **more: Any)
     return CloudflareOptions(provider="cloudflare", name=name, zone=ZONE, zone_id=ZONE_ID, url=server.url, **more)
 
 
-async def updated(server: Cloudflare, **more: Any) -> EndpointState:
-    """Update the name with a new endpoint, and return its state."""
+@asynccontextmanager
+async def new_endpoint(server: Cloudflare, **more: Any) -> AsyncIterator[LeaderEndpoint]:
     endpoint = dns_cloudflare.Cloudflare(options(server, **more))
     try:
-        await endpoint.update(LEADER, GUARD)
-        return await endpoint.read_state(LEADER)
+        yield endpoint
     finally:
         await endpoint.close()
+
+
+async def updated(server: Cloudflare, **more: Any) -> EndpointState:
+    """Update the name with a new endpoint, and return its state."""
+    async with new_endpoint(server, **more) as endpoint:
+        await endpoint.update(LEADER, GUARD)
+        return await endpoint.read_state(LEADER)
 
 
 PROPERTIES = {"proxied": True, "comment": "managed by the platform team", "tags": ["team:platform"]}
@@ -132,6 +138,35 @@ async def test_proxied_name_uses_the_automatic_ttl(server: Cloudflare) -> None:
     await direct_endpoint.close()
     assert (await updated(server, proxied=False)).warning == ""
     assert [(r["ttl"], r["proxied"]) for r in server.records.values() if r["type"] == "A"] == [(60, False)]
+
+
+@pytest.mark.parametrize("more", [{}, {"proxied": True}], ids=["inherited", "configured"])
+@pytest.mark.parametrize("address", ["10.0.0.12", "fd00::12"])
+async def test_access_test_finds_a_private_address_that_would_be_proxied(server: Cloudflare, address: str, more: dict[str, bool]) -> None:
+    server.put("A", NAME, LEADER.address, 1, proxied=True)
+    candidate = Leader("pg-main", 8, "pg2", address)
+    async with new_endpoint(server, **more) as endpoint:
+        with pytest.raises(ActionError, match="HTTP 400"):
+            await endpoint.update(candidate, GUARD)
+        with pytest.raises(ActionError, match=f"private address {address}"):
+            await endpoint.verify_access(candidate)
+        await endpoint.verify_access(LEADER)
+
+
+@pytest.mark.parametrize("is_proxied", [False, True], ids=["not proxied", "the zone allows it"])
+async def test_access_test_reads_the_name_only_once_for_a_usable_private_address(server: Cloudflare, is_proxied: bool) -> None:
+    server.put("A", NAME, "10.0.0.11", proxied=is_proxied)
+    async with new_endpoint(server) as endpoint:
+        for _ in range(3):
+            await endpoint.verify_access(Leader("pg-main", 8, "pg2", "10.0.0.12"))
+    assert [request.split()[0] for request in server.requests] == ["GET", "POST", "POST", "POST"]
+
+
+async def test_no_record_is_created_with_the_id_of_another_zone(server: Cloudflare) -> None:
+    server.zone = "other.test"
+    with pytest.raises(ActionError, match=r"zone_id is that of other\.test"):
+        await updated(server)
+    assert server.records == {}
 
 
 async def test_rate_limit_is_reported_with_its_retry_delay(server: Cloudflare) -> None:

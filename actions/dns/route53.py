@@ -5,7 +5,6 @@ This is a compare-and-set: if the records have changed in the meantime, the dele
 
 from __future__ import annotations
 
-import contextlib
 from dataclasses import replace
 from typing import Any, ClassVar
 
@@ -34,6 +33,8 @@ from actions.endpoint import EndpointState, Leader
 
 PRIVATE_ZONE_SERVER = "ns-0.awsdns-00.com"
 """The NS records of every private hosted zone have this name, although that server does not serve the zone."""
+OUTSIDE_THE_ZONE = "is not permitted in zone"
+"""Only the message tells this error from other invalid batches."""
 
 
 class Route53(DnsEndpoint[Route53Options]):
@@ -127,8 +128,11 @@ class Route53(DnsEndpoint[Route53Options]):
 
     async def verify_access(self, candidate: Leader) -> None:
         """Delete records that do not exist. Route 53 rejects the batch as invalid only after it has authorised it."""
-        with contextlib.suppress(ChangeRejected):
+        try:
             await self._send(tuple(Change(key, records, None) for key, records in self._unused_records(candidate).items()))
+        except ChangeRejected as error:
+            if OUTSIDE_THE_ZONE in str(error):
+                raise ActionError(f"zone_id is not that of {self._options.zone}; correct one of the two") from None
 
     async def close(self) -> None:
         await self._client.close()

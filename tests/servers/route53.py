@@ -2,6 +2,10 @@
 
 Unpatched, moto deletes records whose values differ, applies partial batches, and cannot recreate a record that existed before. Here a batch
 is applied in order and atomically, DELETE must match the record set exactly, and CREATE fails if the set exists or conflicts with another.
+Listings are sorted with the trailing dot, which puts db-rw before db. The source is botocore's model (data/route53/*/service-2.json).
+
+Unlike Route 53, it verifies no signature, IAM policy, alias target or health check ID, has no rate limit, and publishes a change at once
+unless a test delays it. The model does not say which error the deletion of a name outside the zone gets; this uses moto's for a creation.
 """
 
 from __future__ import annotations
@@ -16,7 +20,7 @@ from unittest import mock
 import boto3
 import flask
 from moto.moto_server.werkzeug_app import create_backend_app
-from moto.route53.exceptions import Route53ClientError
+from moto.route53.exceptions import DnsNameInvalidForZone, Route53ClientError
 from moto.route53.models import RecordSet, Route53Backend
 from werkzeug.serving import WSGIRequestHandler, make_server
 
@@ -95,6 +99,8 @@ class Route53Server:
         for change in changes:
             requested = change["ResourceRecordSet"]
             new = RecordSet({**requested, "ResourceRecords": [record["Value"] for record in requested.get("ResourceRecords") or ()]})
+            if not f".{new.name}".endswith(f".{self._zone.name.rstrip('.')}."):
+                raise DnsNameInvalidForZone(new.name, self._zone.name)
             key = (new.name, new.type, new.set_identifier)
             old = record_sets.pop(key, None)
             if problem := _problem(change["Action"], old, new, [each for each in record_sets.values() if each.name == new.name]):
@@ -119,6 +125,10 @@ def _problem(action: str, old: RecordSet | None, new: RecordSet, others: list[Re
     return "needs a health check" if new.failover == "PRIMARY" and not new.alias_target and not new.health_check_id else ""
 
 
+def _sort_key(name: str) -> str:
+    return "".join(f"{label}." for label in reversed(name.removesuffix(".").split(".")))
+
+
 class _SilentHandler(WSGIRequestHandler):
     def log(self, *_: object) -> None:
         """Log nothing."""
@@ -135,6 +145,7 @@ def route53() -> Iterator[Route53Server]:
         with (
             mock.patch.dict("os.environ", ENVIRONMENT),
             mock.patch.object(Route53Backend, "change_resource_record_sets", lambda *arguments: server.apply(*arguments)),  # noqa: PLW0108 - it must be bound
+            mock.patch("moto.route53.models.reverse_domain_name", _sort_key),
             name_server(server.look_up) as address,
             closing(boto3.client("route53", endpoint_url=server.url, region_name="us-east-1")) as server.client,
         ):

@@ -153,6 +153,19 @@ async def test_sixteen_names_change_with_few_requests(harness: Route53Harness, r
     assert {value for name in NAMES for value in harness.server.look_up(f"{name}.{ZONE}", "A")} == {"192.0.2.12"}
 
 
+async def test_name_and_its_hyphenated_sibling_are_read_with_one_request(harness: Route53Harness) -> None:
+    endpoint = harness.endpoint(name=("db", "db-rw"))
+    await endpoint.update(FIRST, GUARD)
+    harness.server.requests.clear()
+    await endpoint.update(SECOND, GUARD)
+    assert harness.server.requests == ["list", "change"]
+
+
+async def test_access_test_finds_the_id_of_another_zone(harness: Route53Harness) -> None:
+    with pytest.raises(ActionError, match=r"zone_id is not that of other\.test"):
+        await harness.endpoint(zone="other.test").verify_access(FIRST)
+
+
 async def test_throttled_listing_does_not_start_the_read_again(harness: Route53Harness) -> None:
     harness.server.errors["list"] = ["", "Throttling"]
     harness.server.requests.clear()

@@ -2,6 +2,10 @@
 
 It follows the OpenAPI specification: Kubernetes-like objects in the organisation's namespace, paginated lists, a Status object for a
 rejection, and no body for a 500. It runs in the test's event loop. Set `fault` to an HTTP status, TRUNCATED or HANGS to make it fail.
+
+Compared with rackspace-spot/spot-go-sdk (api/v1: auth.go, org.go, types.go, backend-types.go). That client reads neither an organisation's
+`metadata.namespace` nor a server's `serverName`, so the real API may omit them. The real ID token expires with time, and this one only at
+the next exchange. These files do not list the values of `phase` and `bidStatus`.
 """
 
 from __future__ import annotations
@@ -15,6 +19,8 @@ from typing import Any
 from aiohttp import web
 
 REFRESH_TOKEN = "refresh-hunter2"
+CLIENT_ID = "mwG3lUMV8KyeMqHe4fJ5Bb3nM1vBvRNa"
+"""The provider's public OAuth client."""
 NAMESPACE = "org-example1"
 ORGANISATION = "example-org"
 TRUNCATED = -1
@@ -76,7 +82,7 @@ class Spot:
 
     async def _exchange(self, request: web.Request) -> web.StreamResponse:
         form = await request.post()
-        if (form.get("grant_type"), form.get("refresh_token")) != ("refresh_token", self.refresh_token):
+        if (form.get("grant_type"), form.get("client_id"), form.get("refresh_token")) != ("refresh_token", CLIENT_ID, self.refresh_token):
             return web.json_response({"error": "access_denied", "error_description": "The refresh token is not valid."}, status=401)
         self.exchanges += 1
         return web.json_response({"id_token": f"id-{self.exchanges}-hunter2", "access_token": "other", "token_type": "Bearer"})

@@ -1,6 +1,9 @@
 """The client's host plays a cloud: it serves the fake of Hetzner's API, and routes the floating address to the server that has it.
 
 The lab runs `python -m tests.lab.cloud HOST ADDRESS DELAY_S MEMBER_ADDRESS...` on that host.
+
+Every assignment succeeds after the same delay, and packets follow it at once. At Hetzner, traffic has been reported to stop after an
+accepted assignment (cbeneke/hcloud-fip-controller#36). tests/servers/hetzner.py has the differences of the API.
 """
 
 from __future__ import annotations

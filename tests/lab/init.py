@@ -10,6 +10,12 @@ Each request has a `token`, which the reply repeats. The requests are:
   exits, as systemd would do.
 - {"do": "hold", "name", "signal"} stops a unit without restarting it.
 - {"do": "signal", "name", "signal"} sends a signal to the unit's main process.
+
+It differs from systemd with the units of config/systemd, which the hosts of tests/lab/installation/debian run:
+
+- Units run as root with all capabilities, not as postgres with two, and get no limits, priority, OOM score or control group of their own.
+- Nothing waits for Type=notify, so the agent can start before its watchdog is ready. There is no WatchdogSec to replace a frozen watchdog.
+- A unit is also restarted after the exit codes 64 and 78. A stop has no timeout, and no ExecStop that announces a shutdown to the agent.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""EC2's API over HTTP: moto in a process of its own, and a front in the test's event loop that counts requests and injects faults."""
+"""EC2's API over HTTP: moto in a process of its own, and a front in the test's event loop that counts requests and injects faults.
+
+Unlike EC2, it verifies no signature or IAM policy, shows each change at once, and moves no packets. moto lets two Elastic IPs share a
+private address, where EC2 disassociates the first, and ignores network border groups (AssociateAddress in botocore's
+data/ec2/*/service-2.json, against moto's ec2/models/elastic_ip_addresses.py).
+"""
 
 from __future__ import annotations
 

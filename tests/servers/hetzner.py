@@ -1,6 +1,10 @@
 """A fake of Hetzner Cloud's API over real HTTP: Floating IPs, servers, actions, tokens and the rate limit, as docs.hetzner.cloud has them.
 
 It runs in the test's event loop. tests/lab/cloud.py runs it in a process that also routes the address.
+
+Compared with hetznercloud/hcloud-go (hcloud/error.go, hcloud/schema/floating_ip.go and server.go). Real addresses and servers have a
+network zone, and a server can be locked or lack a public address. Here every server of the project can take every address. Requests are not
+counted: the rate limit and `conflict` occur only as a test's `fault`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""The name server of a substitute for a DNS provider. It answers over TCP on loopback, from a function of the substitute."""
+"""The name server of a substitute for a DNS provider. It answers over TCP on loopback, from a function of the substitute.
+
+Unlike a real one, it is authoritative for every name, never answers NXDOMAIN or with a referral (RFC 1034, 4.3.2), gives every record a TTL
+of 5 s, and is the zone's only server. tests/servers/name_servers.py has real ones.
+"""
 
 from __future__ import annotations
 

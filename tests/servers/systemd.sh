@@ -1,5 +1,7 @@
 #!/bin/bash
 # Boots systemd as PID 1 in private namespaces, with only the units that a test writes.
+# Unlike on a host, no D-Bus, polkit or journald runs, and the caller is root, so nothing is ever denied. The units have no default
+# dependencies, and so no order at shutdown. The hosts of tests/lab/installation/debian boot fully.
 set -eu
 [ "$$" = 1 ] || { echo "this is for a namespace of its own" >&2; exit 1; }
 mount --make-rprivate /

@@ -1,4 +1,8 @@
-"""Three pods on lab hosts, without Docker or a kubelet. Their containers are units that run the scripts of config/container."""
+"""Three pods on lab hosts, without Docker or a kubelet. Their containers are units that run the scripts of config/container.
+
+Unlike real containers, they see the host's programs and files, and have no probes, read-only root or seccomp profile.
+tests/lab/kubernetes runs the manifests of config/kubernetes, which have those.
+"""
 
 from __future__ import annotations
 

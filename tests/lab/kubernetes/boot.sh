@@ -1,5 +1,7 @@
 # Usage: boot.sh DIRECTORY NAME ADDRESS GATEWAY SUBNET PODS CONTROLLER...
 # The first process of a node, in its own namespaces and cgroups. Killing it is a power cut.
+# Unlike a real node, it keeps unflushed writes, shares the machine's kernel and clock, and has only cgroup v1. No kubelet is restarted.
+# With the settings of node.py, no NetworkPolicy or AppArmor profile is enforced, and disk pressure evicts no pod.
 set -eu
 (($$ == 1)) || { echo "this must be the first process of its namespaces" >&2; exit 1; }
 directory=$1 name=$2 address=$3 gateway=$4 subnet=$5 pods=$6

@@ -1,4 +1,7 @@
-"""The control plane for real nodes: the API server and the scheduler of tests/servers/kubernetes.py, the controllers, and CoreDNS."""
+"""The control plane for real nodes: the API server and the scheduler of tests/servers/kubernetes.py, the controllers, and CoreDNS.
+
+Unlike in a real cluster, there is one API server, and CoreDNS runs beside it instead of in pods, so the loss of a node affects neither.
+"""
 
 from __future__ import annotations
 

@@ -3,6 +3,10 @@
 The quorate image comes from the Dockerfile's own steps, run in a chroot. Debian's programs replace the public images, under their
 names, so the manifests are applied unchanged. A layer is rebuilt only when its inputs change. After a change to the source, that is the
 last one, which has quorate without its libraries.
+
+The substitutes differ as those of tests/lab/installation/containers/Dockerfile do: postgres:17-bookworm is Postgres 15, and haproxy:3.0 is
+the machine's HAProxy. All have a shell and Debian's tools, which etcd's real image lacks (etcd-io/etcd, Dockerfile). None declares a
+volume, a working directory or, apart from pause and quorate, a user or an entry point.
 """
 
 from __future__ import annotations

@@ -1,6 +1,9 @@
 """What the reference stack expects outside its three hosts: Prometheus, Alertmanager, a name server, a chat and two Kubernetes clusters.
 
 All of it runs on one further host. The calling thread must be in that host's network namespace.
+
+The servers are real, but have no network latency. The clusters have no kubelets, so a node is Ready until the tour changes it. The chat is
+a webhook that accepts every message.
 """
 
 from __future__ import annotations

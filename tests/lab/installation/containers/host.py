@@ -1,4 +1,8 @@
-"""A lab host with a Docker Engine and substitutes for the public images. It has no network access, so the images are built locally."""
+"""A lab host with a Docker Engine and substitutes for the public images. It has no network access, so the images are built locally.
+
+The Dockerfile beside this file lists their differences. For redis:7, tests use the bare tree, which runs Debian's Redis as root. The real
+image runs it as the user redis in the volume /data, with protected mode off (docker-library/redis, 7.2/debian).
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Builds the images of config/examples/rollout on a Docker host of the lab, with three versions of its application."""
+"""Builds the images of config/examples/rollout on a Docker host of the lab, with three versions of its application.
+
+The real traefik/whoami has no shell or curl (traefik/whoami, Dockerfile), so a health check that needs them works only on this substitute.
+"""
 
 from __future__ import annotations
 

@@ -4,6 +4,11 @@ A `ServerPlan` describes a server, and a `ConsulServer` is its process. `prefix`
 such as `("ip", "netns", "exec", "h1")`. All its ports are bound to `address`, so two servers can use the same port numbers. The Raft log is
 in `directory`, so a server that restarts there keeps its identity. Each process is a child of the test, and is ended by `stop` (SIGTERM) or
 `kill`.
+
+The program is Consul 1.19.2, built from go.mod with a newer Go than the release, and with the published api and sdk modules in place of the
+copies in Consul's tree (hashicorp/consul, go.mod). Some settings are kinder than Consul's defaults (agent/config/default.go):
+`raft_multiplier` is 1, not 5, a failed join is repeated after 200 ms, not 30 s, a leaving server does not drain for 5 s, and `quick_gossip`
+detects a failure sooner. Every agent is a server, so no request passes through a client agent.
 """
 
 from __future__ import annotations

@@ -20,11 +20,12 @@ POSTMASTER = "head -n 3 /var/lib/postgresql/*/main/postmaster.pid"
 
 
 @contextmanager
-def three_hosts(package: Path, tree: Path, coordinator: str = "consul") -> Iterator[DebianHosts]:
+def three_hosts(package: Path, tree: Path, coordinator: str = "consul", preparation: str = "true") -> Iterator[DebianHosts]:
     """Boot the hosts and run "Three hosts" of docs/install.md. That script ends with a failover, so pg2 is the primary."""
     with debian_hosts(THREE_HOSTS, tree) as hosts:
-        if coordinator == "etcd":
-            for name in THREE_HOSTS:
+        for name in THREE_HOSTS:
+            hosts.run_on(name, preparation)
+            if coordinator == "etcd":
                 install_etcd(hosts, name)
         assert "(primary: pg2" in hosts.shell(three_hosts_script(coordinator), package.parent)
         yield hosts

@@ -29,9 +29,11 @@ SELECT pg_create_physical_replication_slot(%s, true, true) WHERE pg_is_in_recove
 _ADVANCE_RESERVE_QUERY = """
 SELECT pg_replication_slot_advance(slot_name, target)
 FROM pg_replication_slots, pg_last_wal_replay_lsn() AS replayed,
-  least(replayed, greatest(%s::pg_lsn, replayed - least(%s::numeric, replayed - '0/0'))) AS target
+  CAST(greatest(0, replayed - '0/0' - %s::numeric) AS bigint) AS affordable,
+  least(replayed, greatest(%s::pg_lsn, (to_hex(affordable >> 32) || '/' || to_hex(affordable & 4294967295))::pg_lsn)) AS target
 WHERE slot_name = %s AND restart_lsn < target
 """
+"""Postgres 13 cannot subtract a number from an LSN."""
 _CREATE_MEMBER_SLOTS_QUERY = """
 SELECT CASE WHEN (SELECT restart_lsn FROM pg_replication_slots WHERE slot_name = %s) < (pg_control_checkpoint()).redo_lsn
   THEN (pg_copy_physical_replication_slot(%s, name::name, false)).slot_name
@@ -59,7 +61,7 @@ async def reserve_wal(instance: PostgresInstance, session: PostgresSession, upst
             query = fetch(connection, _OLDEST_MEMBER_SLOT_QUERY, ([slot_name(node) for node in others],))
             oldest_lsn = (await with_deadline(connection, query, SLOT_TIMEOUT_S))[0][0] or "FFFFFFFF/0"
         await session.rows(_CREATE_RESERVE_QUERY, (RESERVE_SLOT, RESERVE_SLOT))
-    await session.rows(_ADVANCE_RESERVE_QUERY, (oldest_lsn, free_bytes, RESERVE_SLOT))
+    await session.rows(_ADVANCE_RESERVE_QUERY, (free_bytes, oldest_lsn, RESERVE_SLOT))
 
 
 async def create_member_slots(session: PostgresSession, members: Iterable[str]) -> None:

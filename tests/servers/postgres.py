@@ -30,6 +30,7 @@ from agent.demo import throwaway_postgres
 from agent.demo.throwaway_postgres import *  # noqa: F403 - the same names, for tests
 from agent.demo.throwaway_postgres import OS_USER, PostgresFailed, chown_to_os_user, find_bin_dir, pypi_bin_dir, usable_bin_dir, wait_until
 from tests.features import require_postgres_tls
+from tests.plugins.left_out import does_not_apply
 from tests.polling import WAIT_LIMIT_S
 from tests.scratch import ALL_TIERS_BYTES, MEMORY, scratch_base
 from tests.servers.ownership import chown_tree
@@ -150,6 +151,11 @@ def oldest_and_newest() -> list[str]:
     """Return the oldest and the newest installed version. Testing these two reveals most differences between versions."""
     versions = sorted(all_bin_dirs(), key=int)
     return sorted({*versions[:1], *versions[-1:]}, key=int)
+
+
+def require_postgres(bin_dir: Path, first_version: int, feature: str) -> None:
+    if int(major_version(bin_dir)) < first_version:
+        does_not_apply(f"{feature} came with Postgres {first_version}")
 
 
 def initdb_with_tls(server: PostgresServer, authority: trustme.CA) -> None:

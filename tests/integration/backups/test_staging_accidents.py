@@ -17,6 +17,7 @@ from actions.postgres.restore_target import Target, parse_target
 from actions.postgres.stage_integrity import check_integrity
 from actions.postgres.stage_repair import StagedCopy, missing_roles, restore_readable, set_logins
 from tests.integration.backups.test_staging import Environment, env
+from tests.servers.postgres import require_postgres
 
 pytestmark = pytest.mark.extended
 
@@ -49,7 +50,7 @@ async def write_load(env: Environment) -> AsyncIterator[None]:
 
     async def write() -> None:
         while not is_done.is_set():
-            await env.node.session.rows("INSERT INTO t VALUES (1)")
+            await env.node.session.rows("INSERT INTO public.t VALUES (1)")
 
     writer = asyncio.create_task(write())
     try:
@@ -86,11 +87,11 @@ async def test_a_migration_that_is_open_at_the_target_is_rolled_back(env: Enviro
     await env.back_up()
     await env.insert(1)
     session = env.node.session
-    for statement in ("BEGIN", "ALTER TABLE t DROP COLUMN n"):
+    for statement in ("BEGIN", "ALTER TABLE public.t DROP COLUMN n"):
         await session.rows(statement)
     env.sql("CREATE TABLE other ()")
     target_wall_s = env.now()
-    for statement in ("ALTER TABLE t ADD COLUMN n int", "COMMIT"):
+    for statement in ("ALTER TABLE public.t ADD COLUMN n int", "COMMIT"):
         await session.rows(statement)
     await restore_to(env, target_wall_s)
     assert await env.stage.rows("SELECT n FROM t", timeout_s=10) == [(1,)]
@@ -149,6 +150,7 @@ async def test_restored_roles_get_their_current_passwords(env: Environment) -> N
 @pytest.mark.parametrize(("relation", "program"), [(None, None), ("t", "pg_amcheck"), ("t_hash", "pg_checksums")])
 async def test_a_damaged_page_is_found_in_any_relation(env: Environment, relation: str | None, program: str | None) -> None:
     """pg_amcheck reads only tables and B-tree indexes."""
+    require_postgres(env.node.server.bin_dir, 14, "pg_amcheck")
     env.sql("INSERT INTO t SELECT generate_series(1, 1000); CREATE INDEX t_hash ON t USING hash (n)")
     env.sql("VACUUM FREEZE t")
     env.sql("CHECKPOINT")

@@ -15,7 +15,7 @@ from actions.postgres.promotion import Promote
 from actions.postgres.rejoin import Copy, Rewind
 from actions.postgres.replication import Follow, StopReceiving, final_position, query_upstream
 from tests.polling import eventually_async
-from tests.servers.postgres import PostgresFailed, PostgresServer, make_server_dir, oldest_and_newest
+from tests.servers.postgres import PostgresFailed, PostgresServer, make_server_dir, oldest_and_newest, require_postgres
 from tests.servers.postgres_member import Member, member, new_server, standby_of
 
 pytestmark = pytest.mark.extended
@@ -189,6 +189,7 @@ async def test_invalidated_replication_slot_is_recreated(version: str, limit: st
     async with AsyncExitStack() as stack:
         value = "32MB" if limit == "max_slot_wal_keep_size" else "1s"
         primary, (c,) = await start_replication(stack, version, "c", settings={**SMALL_WAL, limit: value})
+        require_postgres(primary.bin_dir, 15, "READ_REPLICATION_SLOT")
         a = await stack.enter_async_context(member(primary, "a"))
         await c.do(follow(c, a))
         assert primary.psql(IS_SLOT_VALID_SQL) == "t"

@@ -20,7 +20,7 @@ from actions.postgres.sync_names import SetSyncNames
 from agent.decision.view import ServiceState
 from agent.engines.postgres.adapter import PostgresAdapter
 from tests.polling import eventually_async
-from tests.servers.postgres import PostgresServer, oldest_and_newest
+from tests.servers.postgres import PostgresServer, oldest_and_newest, require_postgres
 from tests.servers.postgres_member import Member, member, new_server, standby_of
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]
@@ -166,6 +166,7 @@ async def test_slot_of_an_external_server_is_kept_and_advanced_on_the_standby(pa
 @pytest.mark.parametrize("pair", VERSIONS, indirect=True)
 async def test_standbys_copy_of_a_kept_slot_loses_its_xmin_but_not_its_wal(pair: Pair) -> None:
     """The copy has an xmin if its consumer has streamed from this server, as from a former primary."""
+    require_postgres(pair.a.server.bin_dir, 15, "READ_REPLICATION_SLOT")
     a, b = (node.with_settings(kept_slots=("dr_site",)) for node in (pair.a, pair.b))
     await maintain_kept_slots(a.instance, a.session, None)
     await maintain_kept_slots(b.instance, b.session, a.upstream)

@@ -75,7 +75,7 @@ async def assert_commits_wait(trio: Trio, node: Member) -> None:
     session = node.with_settings().session
     trio.stack.push_async_callback(session.disconnect)
     await session.rows("SET synchronous_commit = on")
-    trio.stack.callback(asyncio.create_task(session.rows("INSERT INTO t VALUES (1)")).cancel)
+    trio.stack.callback(asyncio.create_task(session.rows("INSERT INTO public.t VALUES (1)")).cancel)
     await eventually_async(lambda: node.server.psql(WAITING_COMMITS) == "1")
 
 

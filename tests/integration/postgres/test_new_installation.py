@@ -79,7 +79,7 @@ async def test_member_is_cloned_into_a_directory_whose_parents_are_missing() -> 
         session = PostgresSession(instance)
         try:
             await Copy(instance, session, Upstream("old", primary.host, primary.port)).apply(Guard())
-            assert await session.rows("TABLE t") == [(7,)]
+            assert await session.rows("TABLE public.t") == [(7,)]
         finally:
             await Stop(instance, session).apply(Guard())
 

@@ -25,7 +25,16 @@ from actions.postgres.rejoin import Copy, Rewind
 from actions.postgres.replication import Follow, StopReceiving
 from actions.postgres.session import PostgresSession
 from tests.polling import eventually_async
-from tests.servers.postgres import PASSWORDS, chown_to_os_user, free_port, make_server_dir, oldest_and_newest
+from tests.servers.postgres import (
+    PASSWORDS,
+    PostgresServer,
+    chown_to_os_user,
+    free_port,
+    major_version,
+    make_server_dir,
+    oldest_and_newest,
+    require_postgres,
+)
 from tests.servers.postgres_member import Crash, Member, crash_at, instance_of, member, new_server, standby_of
 
 pytestmark = pytest.mark.extended
@@ -54,6 +63,13 @@ async def oldest_diverged() -> AsyncIterator[DivergedPair]:
         yield await make_diverged_pair(stack, VERSIONS[0])
 
 
+def keep_wal_on_13(source: PostgresServer) -> None:
+    """Set what the manual asks for. This version's pg_rewind removes the WAL that its source lacks."""
+    if major_version(source.bin_dir) == "13":
+        source.psql("ALTER SYSTEM SET wal_keep_size = '64MB'")
+        source.psql("SELECT pg_reload_conf()")
+
+
 async def make_diverged_pair(stack: AsyncExitStack, version: str, *, config_inside: bool = False, segments: int = 0) -> DivergedPair:
     primary = stack.enter_context(new_server(version, config_inside=config_inside))
     old = await stack.enter_async_context(member(primary, "old", config_inside=config_inside))
@@ -61,6 +77,7 @@ async def make_diverged_pair(stack: AsyncExitStack, version: str, *, config_insi
     await old.do(Promote(old.instance, old.session))
     primary.psql("CREATE TABLE t AS SELECT generate_series(1, 100) AS i")
     standby = stack.enter_context(standby_of(primary, "new", config_inside=config_inside))
+    keep_wal_on_13(standby)
     primary.wait_streaming(1)
     new = await stack.enter_async_context(member(standby, "new", config_inside=config_inside))
     await new.do(StopReceiving(new.instance, new.session))
@@ -144,6 +161,8 @@ async def test_rewind_fetches_the_wal_that_it_lacks_from_the_archive(config_insi
     async with AsyncExitStack() as stack:
         diverged = await make_diverged_pair(stack, VERSIONS[0], config_inside=config_inside, segments=2)
         old = diverged.old.server
+        if not config_inside:
+            require_postgres(old.bin_dir, 15, "pg_rewind --config-file")
         (old.data_dir / "standby.signal").unlink()
         archive = old.directory / "archive"
         shutil.copytree(old.data_dir / "pg_wal", archive)
@@ -173,6 +192,7 @@ async def test_standby_that_was_ahead_of_the_timeline_switch_is_rewound() -> Non
         primary.psql("INSERT INTO t SELECT generate_series(1, 5000)")
         await eventually_async(lambda: old.server.psql("SELECT count(*) FROM t") == "5100")
         primary.kill()
+        keep_wal_on_13(new.server)
         await new.do(Promote(new.instance, new.session))
         new.server.psql("INSERT INTO t VALUES (0)")
         old.server.psql("ALTER SYSTEM SET work_mem = '5MB'")

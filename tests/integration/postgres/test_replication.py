@@ -241,7 +241,7 @@ async def test_receiver_that_is_busy_writing_counts_as_streaming(oldest_group: G
 
     async def write_continuously() -> None:
         while not ended.is_set():
-            await oldest_group.a.session.rows("INSERT INTO t SELECT generate_series(1, 200) RETURNING 1")
+            await oldest_group.a.session.rows("INSERT INTO public.t SELECT generate_series(1, 200) RETURNING 1")
 
     writing = asyncio.create_task(write_continuously())
     try:

@@ -10,8 +10,9 @@ import pytest
 from actions.postgres.instance import PostgresInstance
 from agent.engines.postgres import databases as module
 from agent.engines.postgres.databases import Database, Databases, Mismatch
+from tests.plugins.left_out import does_not_apply
 from tests.polling import WAIT_LIMIT_S
-from tests.servers.postgres import PostgresServer, all_bin_dirs, copy_new_cluster, oldest_and_newest
+from tests.servers.postgres import PostgresServer, all_bin_dirs, copy_new_cluster, oldest_and_newest, require_postgres
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]
 
@@ -21,6 +22,11 @@ ODD_NAME = "it's host=elsewhere ü"
 def databases_of(server):
     paths = {"data_dir": server.data_dir, "socket_dir": server.socket_dir, "log_file": server.log_file}
     return Databases(PostgresInstance(node="a", port=server.port, **paths))
+
+
+def require_icu(server):
+    if server.psql("SELECT count(*) FROM pg_collation WHERE collprovider = 'i'") == "0":
+        does_not_apply("this build of Postgres has no ICU")
 
 
 async def examined(server):
@@ -54,6 +60,7 @@ async def test_missing_libraries_and_locales_are_found_and_no_library_is_loaded(
 
 
 async def test_collation_mismatch_names_its_indexes_and_an_older_package_is_found(postgres) -> None:
+    require_icu(postgres)
     postgres.psql("CREATE EXTENSION pg_trgm; CREATE COLLATION own (provider = icu, locale = 'de')")
     postgres.psql("CREATE TABLE t (id int PRIMARY KEY, name text COLLATE own UNIQUE)")
     databases = await examined(postgres)
@@ -71,6 +78,7 @@ async def test_collation_mismatch_names_its_indexes_and_an_older_package_is_foun
 
 async def test_outdated_index_on_a_built_in_collation_is_found(postgres) -> None:
     """pg_depend lacks such a collation, which the test imitates on any version."""
+    require_icu(postgres)
     postgres.psql("CREATE COLLATION own (provider = icu, locale = 'de'); CREATE TABLE t (name text COLLATE own UNIQUE)")
     postgres.psql("DELETE FROM pg_depend WHERE refclassid = 'pg_collation'::regclass")
     postgres.psql("UPDATE pg_collation SET collversion = '1.0' WHERE collname = 'own'")
@@ -95,6 +103,7 @@ async def test_databases_take_turns_and_a_rejected_login_is_no_fault(postgres) -
 
 
 async def test_database_can_be_dropped_while_a_frozen_agent_is_connected_to_it(postgres, monkeypatch) -> None:
+    require_postgres(postgres.bin_dir, 14, "idle_session_timeout")
     postgres.psql("CREATE DATABASE doomed TEMPLATE postgres")
     read = module._read
 

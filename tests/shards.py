@@ -71,7 +71,7 @@ SHARDS = {
     "rest": Shard(("*",)),
 }
 
-WITH_PGBACKREST = ("restores", "backups", "jobs", "routing", "integration", "scenarios-upgrades")
+WITH_PGBACKREST = ("restores", "backups", "jobs", "failover", "routing", "monitoring", "integration", "scenarios-upgrades")
 """Debian 12's pgBackRest does not know the newest Postgres."""
 
 

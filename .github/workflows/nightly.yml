@@ -28,7 +28,7 @@ jobs:
       matrix:
         shard: ${{ fromJSON(needs.shards.outputs.names) }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 75  # 30 for the shard, and the rest for its servers
+    timeout-minutes: 100  # 30 for the shard, and the rest for its servers
     container:
       image: python:3.11-bookworm
       options: --privileged --init  # the tests make network namespaces and control groups, and run Docker
@@ -41,8 +41,10 @@ jobs:
           persist-credentials: false
       - uses: actions/cache@v5
         with:
-          path: /var/cache/quorate/bin/consul
-          key: consul-${{ runner.arch }}-${{ hashFiles('tests/lab/servers/consul/*') }}
+          path: |
+            /var/cache/quorate/bin/consul
+            /var/cache/quorate/consul-*
+          key: consul-${{ runner.arch }}-${{ hashFiles('tests/lab/servers/consul*/*') }}
       - uses: mamba-org/setup-micromamba@v3
         with:
           micromamba-binary-path: /usr/local/bin/micromamba

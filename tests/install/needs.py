@@ -107,8 +107,8 @@ def use_cache() -> None:
 def use_versions(end: End) -> None:
     """Put the oldest or the newest servers before the distribution's. Raise CannotObtain if one is missing."""
     programs = {system: _require(f"{system} {version_of(system, end)}") for system in CONDA_SERVERS}
-    if (etcd := f"etcd {version_of('etcd', end)}") in PARTS:
-        programs["etcd"] = _require(etcd)
+    coordinators = (f"{system} {version_of(system, end)}" for system in ("Consul", "etcd"))
+    programs |= {name: _require(name) for name in coordinators if name in PARTS}  # the oldest are on PATH
     del programs["PostgreSQL"]
     os.environ["PG_BIN"] = str(install_for_all_users(f"postgresql={version_of('PostgreSQL', end)}") / "bin")
     directory = program_directory()
@@ -317,17 +317,17 @@ def _debian_host(version: int, release: str) -> Part:
     )
 
 
-def _newer_etcd(version: str) -> Part:
-    """Define a release of etcd that is not on PATH. Its location is the server, and `etcdutl` is in the same directory."""
-    name = f"etcd-{version}"
-    program = cache_bin().parent / name / "etcd"
+def _newer_coordinator(system: str, version: str, minutes: int) -> Part:
+    """Define a release of Consul or etcd that is not on PATH. Its location is the server, and `etcdutl` is in the same directory."""
+    name = f"{system.lower()}-{version}"
+    program = cache_bin().parent / name / system.lower()
     return Part(
-        name=f"etcd {version}",
-        purpose="test the etcd coordinator with that release",
-        hint=f"let make test-all build it (Go), or python -m tests.install.needs 'etcd {version}'",
+        name=f"{system} {version}",
+        purpose="test the coordinator with that release",
+        hint=f"let make test-all build it (Go), or python -m tests.install.needs '{system} {version}'",
         find=lambda: program if program.exists() else None,
-        obtain=lambda log: build_tools(name, program.parent, log, renamed={"server": "etcd"}),
-        cost="building it from its Go module (about three minutes on two cores; into the cache, once)",
+        obtain=lambda log: build_tools(name, program.parent, log, renamed={"server": "etcd"} if system == "etcd" else {}),
+        cost=f"building it from its Go module (up to {minutes} minutes on two cores; into the cache, once)",
     )
 
 
@@ -421,8 +421,9 @@ PARTS: Mapping[str, Part] = {
             cost=f"building {CONSUL_VERSION} from its Go module (up to 25 minutes on two cores; into the cache, once)",
         ),
         _unpacked_part("etcd", "test the etcd coordinator and run the lab", "etcd-server etcd-client", "usr/bin/etcd usr/bin/etcdctl"),
-        _newer_etcd("3.5"),
-        _newer_etcd("3.6"),
+        _newer_coordinator("Consul", "1.22", minutes=25),
+        _newer_coordinator("etcd", "3.5", minutes=5),
+        _newer_coordinator("etcd", "3.6", minutes=5),
         Part(
             name="Traefik",
             purpose="check a real Traefik",

@@ -148,6 +148,15 @@ class RedisGroup:
         async with connected(Address(LOOPBACK, self.ports[name], Login("quorate-admin", PASSWORD))) as session:
             return await session.execute(*args)
 
+    async def save(self, name: str) -> None:
+        """Write the dump. Redis 8 can still have the child process of a finished synchronisation, and would refuse."""
+
+        async def is_idle() -> bool:
+            return "rdb_bgsave_in_progress:0" in str(await self.ask(name, "INFO", "persistence"))
+
+        await eventually_async(is_idle)
+        await self.ask(name, "SAVE")
+
     async def fill(self, name: str, keys: int, save_s: float) -> None:
         """Write `keys` keys, and slow the server down so that saving them takes `save_s` seconds."""
         await self.ask(name, "EVAL", "for i = 1, ARGV[1] do redis.call('SET', i, i) end", 0, keys)

@@ -277,7 +277,7 @@ async def test_a_restored_backup_replaces_the_data_of_every_member(tmp_path: Pat
     async with running_redis_group(require_part("Redis"), tmp_path) as group:
         leader = await group.wait_healthy()
         await write_replicated(group, "a", "one")
-        await group.ask(leader, "SAVE")
+        await group.save(leader)
         dump = group.data_dir(leader) / "dump.rdb"
         backup = dump.read_bytes()
         await write_replicated(group, "a", "two")

@@ -61,7 +61,7 @@ async def test_history_reports_the_bytes_lost_by_restarting_from_a_dump(tmp_path
     async with running_redis_group(require_part("Redis"), tmp_path, {"save": "3600 1"}) as group:
         first = await group.wait_healthy()
         await write_unreplicated(group, first, 3000)
-        await group.ask(first, "SAVE")
+        await group.save(first)
         await group.ask(first, "EVAL", FILL_SCRIPT, 0, 5000)
         await wait_for_output(group, "status", "failover is not possible")
         group.kill(first)

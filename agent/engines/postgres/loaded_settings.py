@@ -37,10 +37,12 @@ SELECT json_build_array(extract(epoch FROM pg_conf_load_time())::float8, current
     FROM pg_hba_file_rules WHERE error IS NOT NULL)
 )::text
 """
-# Text is left out, because commands and connection strings can contain secrets.
+# Text is left out, because commands and connection strings can contain secrets. set_config returns the server's value of a timeout.
 _VALUES = """
-SELECT json_object_agg(lower(name), json_build_array(CASE WHEN vartype <> 'string' THEN current_setting(name) END, pending_restart,
-  CASE WHEN sourcefile NOT LIKE '%.quorate.conf' THEN sourcefile END))::text FROM pg_settings
+SELECT json_object_agg(lower(name), json_build_array(
+  CASE WHEN vartype = 'string' THEN NULL WHEN name IN ('statement_timeout', 'transaction_timeout') THEN set_config(name, NULL, true)
+    ELSE current_setting(name) END,
+  pending_restart, CASE WHEN sourcefile NOT LIKE '%.quorate.conf' THEN sourcefile END))::text FROM pg_settings
 """
 _LOAD_TYPE = TypeAdapter(tuple[float, bool, dict[str, str], list[tuple[int, str]]])
 _VALUES_TYPE = TypeAdapter(dict[str, tuple[str | None, bool, str | None]])

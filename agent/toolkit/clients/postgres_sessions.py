@@ -67,6 +67,6 @@ def local_timeout_sql(timeout_s: float) -> str:
 
 
 def with_server_values(sql: str, server_version: int) -> str:
-    """Prefix a query of pg_settings, so that it sees the values that OWN hides. The search_path stays, because it protects the query."""
-    names = (name for name in _known(OWN, server_version) if name != "search_path")
+    """Prefix a query of pg_settings, so that it sees the values that OWN hides. Those stay that protect the query itself."""
+    names = (name for name in _known(OWN, server_version) if name not in ("search_path", "statement_timeout", "transaction_timeout"))
     return "".join(f"SET LOCAL {name} TO DEFAULT; " for name in names) + sql

@@ -20,6 +20,7 @@ from actions.postgres.file_modes import correct_modes
 from actions.postgres.files import is_initialised, newest_timeline, restore_partial_segment
 from actions.postgres.handover import FetchWal, StopForHandover, finish_exit, wait_for_stream_end
 from actions.postgres.instance import APPLICATION, PostgresInstance, Upstream
+from actions.postgres.invalid_lines import invalid_lines
 from actions.postgres.isolated_start import StartIsolated
 from actions.postgres.lifecycle import UNKNOWN_GROUP, Fence, GroupHistory, Seal, Start, Stop, Unseal, flush, is_isolated, restart_reason
 from actions.postgres.logical_slots import stop_slot_synchronisation
@@ -190,6 +191,8 @@ class PostgresAdapter:
     async def restart_obstacle(self) -> str:
         try:
             async with PostgresSession(self._instance) as session:
+                for path, line in (await invalid_lines(session)).items():
+                    return f"Postgres rejects line {line} of {path}"
                 return await unusable_certificate(self._instance, session)
         except (ActionError, psycopg.Error):  # a restart may be the cure for a server that does not respond
             return ""

@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator
 import psycopg
 
 from actions.base import ActionError
+from actions.postgres.invalid_lines import invalid_lines
 from actions.postgres.session import PostgresSession, error_summary
 from agent.decision.severity import Severity
 from agent.preconditions.definition import Context, Observation, Scope, failed, precondition, unknown
@@ -23,16 +24,6 @@ SELECT path, (pg_stat_file(path, true)).change > pg_conf_load_time(), pg_read_bi
   UNION SELECT to_jsonb(rule) ->> 'file_name' FROM pg_hba_file_rules AS rule
 ) AS files (path) WHERE path IS NOT NULL ORDER BY path LIMIT %s
 """
-# A setting that waits for a restart has an error too, and so has a rule for TLS while that is off. Neither prevents a reload.
-_ERRORS_QUERY = """
-SELECT DISTINCT ON (path) path, line FROM (
-  SELECT coalesce(to_jsonb(rule) ->> 'file_name', current_setting('hba_file')), line_number FROM pg_hba_file_rules AS rule
-  WHERE error IS NOT NULL AND error !~ 'cannot match because'
-  UNION SELECT file.sourcefile, file.sourceline FROM pg_file_settings AS file
-  LEFT JOIN pg_settings AS live ON lower(live.name) = lower(file.name)
-  WHERE file.error IS NOT NULL AND live.context IS DISTINCT FROM 'postmaster'
-) AS errors (path, line) WHERE path IS NOT NULL ORDER BY path, line
-"""
 
 
 @precondition(
@@ -44,21 +35,22 @@ SELECT DISTINCT ON (path) path, line FROM (
     needs_agent=True,
 )
 async def postgres_files_loaded(context: Context) -> AsyncIterator[Observation]:
-    """Postgres has loaded its files of rules and settings as they are on disk."""
+    """Postgres has loaded its files of rules and settings as they are on disk. A line that it rejects is critical."""
     try:
         async with PostgresSession(await context.once_in_thread(local_postgres)) as session:
             files = await session.rows(_FILES_QUERY, (MAX_FILE_BYTES, MAX_FILES))
-            invalid_lines: dict[str, int] = dict(await session.rows(_ERRORS_QUERY))
+            mistakes = await invalid_lines(session)
     except (ActionError, psycopg.Error) as error:
         yield unknown("", f"cannot examine the configuration files on {context.node}: {error_summary(error)}")
         return
     loaded_digests = context.memory.setdefault("loaded_digests", {})
     for path, is_changed, content in files:
         digest = _digest_without_comments(content or b"")
-        if path in invalid_lines:
+        if path in mistakes:
             yield failed(
                 path,
-                f"Postgres on {context.node} rejects line {invalid_lines[path]} of {path}",
+                f"Postgres on {context.node} rejects line {mistakes[path]} of {path}",
+                severity=Severity.CRITICAL,
                 consequence="the edit is not in effect, and the server would not start again",
                 remedy="Correct that line, and run `systemctl reload postgresql` there",
             )

@@ -6,6 +6,7 @@ import time
 
 import pytest
 
+from agent.engines.postgres.adapter import postgres_service
 from agent.preconditions.definitions.postgres_files import postgres_files_loaded
 from tests.integration.preconditions.test_certificates import context_of
 from tests.polling import eventually
@@ -41,7 +42,12 @@ async def test_edit_is_reported_until_it_is_loaded_and_a_mistake_until_it_is_cor
     assert set(await failed()) == {str(rules), str(postgres.data_dir / "postgresql.auto.conf")}
     rules.write_text(f"{original}host all plain all rejetc\n")
     reload()
-    assert await failed() == [str(rules)]
+    assert [(found.subject, found.severity) async for found in postgres_files_loaded.test(context)] == [(str(rules), "critical")]
+    service = postgres_service(context.configuration, "main", "n1")
+    assert str(rules) in await service.restart_obstacle()
     rules.write_text(original)
+    with postgres.config_file.open("a") as file:
+        file.write("default_text_search_config = 'public.of_another_database'\n")
     reload()
-    assert await failed() == []
+    assert (await failed(), await service.restart_obstacle()) == ([], "")
+    await service.close()

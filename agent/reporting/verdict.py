@@ -34,7 +34,7 @@ STEPS: Mapping[str, Step] = MappingProxyType(
     }
 )
 """The recommended action for each reason that blocks a failover, the most urgent first. Any other reason gets `EXPLAIN`."""
-END_PAUSE = "Start the server manually or, if the maintenance is over, let quorate restart it or fail over"
+END_PAUSE = "Start the server manually, unless its host has rebooted. Otherwise let quorate restart it or fail over"
 WAIT_FOR_SYNC_SET = Step("No action is needed yet. Writes resume when the standby responds or is removed from the sync set")
 WAIT_FOR_FAILOVER = Step("No action is needed yet. Recovery is automatic")
 WAIT_FOR_TEST = Step("No action is needed unless this lasts. The test is being repeated")

@@ -44,10 +44,10 @@
 - name: Install the package
   ansible.builtin.import_tasks: install_package.yml
 
-- name: Let the other nodes reach the empty primary
+- name: Let the other nodes reach and rewind the empty primary
   ansible.builtin.shell: |
     set -eu
-    echo "listen_addresses = '*'" > {{ quorate_cluster_dir | quote }}/conf.d/quorate.conf
+    printf '%s\n' "listen_addresses = '*'" 'wal_log_hints = on' > {{ quorate_cluster_dir | quote }}/conf.d/quorate.conf
     pg_ctlcluster {{ quorate_cluster[:2] | map('quote') | join(' ') }} restart
   when: quorate_new.role == 'primary' and quorate_cluster[3] == 'no'
   changed_when: true

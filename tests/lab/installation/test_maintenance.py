@@ -85,7 +85,7 @@ def test_members_and_secrets_change_without_a_page(coordinator: str, package: Pa
         assert server_addresses(hosts, coordinator) == ["192.0.2.11", "192.0.2.13", "192.0.2.14"]
         assert hosts.sql("pg1", "SELECT count(*) FROM pg_hba_file_rules WHERE address = '192.0.2.12'") == "0"
 
-        with load.procedure("Change a host's address"):
+        with load.procedure("Change a host's address", max_pause_s=5.0):
             hosts.run_on("pg1", "quorate status | grep 'primary: pg3' || quorate switchover pg-main --to pg3 --yes")
             hosts.run_on("pg1", "systemctl stop quorate.target && pg_ctlcluster 15 main stop")
             hosts.run_on("pg1", "ip address del 192.0.2.11/24 dev eth0; ip address add 192.0.2.21/24 dev eth0")

@@ -26,6 +26,9 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 if TYPE_CHECKING:
     from agent.reporting.site_watch import SiteWatch
 
+INCONCLUSIVE_PERIODS = 2.5
+"""The listener is not told of an unknown state until the next probe has ended. If that one fails, the outage includes this time."""
+
 
 class GroupWatch:
     """Observes a group at every iteration of its control loop and at every status request."""
@@ -81,7 +84,10 @@ class GroupWatch:
             self.service = without_time_led(self.service, self._stall, view, now)
         down_since = None if is_doubtful else self._end_stall(self.service, view.node)
         self._is_formed = self._is_formed or self.service.last_write_at is not None or _has_had_a_primary(view, record, now)
-        if self._is_formed and self.on_writes is not None:
+        doubt_since = _doubt_since(self.service) if unknown_since is None else None
+        is_brief = doubt_since is not None and observer_elapsed_s(doubt_since, now) < INCONCLUSIVE_PERIODS * view.group.renew_s
+        if self._is_formed and self.on_writes is not None and not is_brief:
+            unknown_since = unknown_since or doubt_since
             known = replace(self.service, accepts_writes=None) if is_doubtful and self.service.accepts_writes else self.service
             is_paused = record is not None and record.paused
             self.on_writes(known, view.group.renew_s, is_paused=is_paused, unknown_since=unknown_since, down_since=down_since)
@@ -160,3 +166,9 @@ def _last_renewal(last_seen: TimedMark, record: LeaseRecord, now: Instant, wall_
     """
     is_last = last_seen.mark.epoch == record.epoch and record.sequence - last_seen.mark.sequence <= 1
     return now.after(min(0.0, last_seen.wall_s - wall_s)) if is_last else None
+
+
+def _doubt_since(service: WriteAvailability) -> Instant | None:
+    """Return since when it is unknown whether clients are served, if they were until then."""
+    was_serving = service.last_write_at is not None and not service.is_interrupted
+    return service.since if was_serving and service.accepts_writes is None else None

@@ -138,3 +138,16 @@ async def test_paused_lease_does_not_run_out_in_a_stall(leader: Node) -> None:
     view = replace(view, held_lease=replace(view.held_lease, record=replace(leader.record, paused=True)))
     assert leader.watch.observe(view, None, leader.clock.now(), WALL_S).accepts_writes is True
     assert await leader.downtimes_s() == (0, 0)
+
+
+@pytest.mark.parametrize(("unknown_s", "expected_s"), [(2, (5, 5)), (20, (23, 2))])
+async def test_outage_includes_a_brief_time_in_which_the_probe_was_inconclusive(standby: Node, unknown_s: int, expected_s) -> None:
+    """The first probe of a dead host gives it the benefit of the doubt. Only `uptime` leaves out a long time that is unknown."""
+    view = standby.view(serves=True)
+    inconclusive = replace(view, members={}, observation=replace(view.observation, writable=None))
+    for standby.clock.elapsed_s in range(11, 11 + unknown_s):
+        standby.watch.observe(inconclusive, None, standby.clock.now(), standby.clock.wall_s())
+    for second in (11 + unknown_s, 12 + unknown_s):
+        standby.observe(second, serves=False)
+    standby.take_over(13 + unknown_s)
+    assert await standby.downtimes_s() == expected_s

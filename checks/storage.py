@@ -76,7 +76,7 @@ class StorageOptions(DefaultLevelOptions):
     mounted: bool = True
     """Require `path` to be a mount point."""
     must_exist: bool = True
-    """If false, the nearest parent directory stands in for a missing `path`. It is false by default for a member's data directory."""
+    """If false, test the nearest parent directory while `path` is missing. It is false by default for a member's data directory."""
     writes: bool = True
     """readiness: test a write, with a small file that is removed at once. A check without `level` does so only if this key is set."""
     degraded_below_percent: Percent = 10.0

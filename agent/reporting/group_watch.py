@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from agent.reporting.site_watch import SiteWatch
 
 INCONCLUSIVE_PERIODS = 2.5
-"""The listener is not told of an unknown state until the next probe has ended. If that one fails, the outage includes this time."""
+"""An unknown state is not passed to the listener until the next probe has ended. If that fails, the outage includes this time."""
 
 
 class GroupWatch:

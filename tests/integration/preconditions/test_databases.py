@@ -10,7 +10,7 @@ import pytest
 from actions.postgres.instance import PostgresInstance
 from agent.engines.postgres import databases as module
 from agent.engines.postgres.databases import Database, Databases, Mismatch
-from tests.plugins.left_out import does_not_apply
+from tests.plugins.left_out import left_out
 from tests.polling import WAIT_LIMIT_S
 from tests.servers.postgres import PostgresServer, all_bin_dirs, copy_new_cluster, oldest_and_newest, require_postgres
 
@@ -26,7 +26,7 @@ def databases_of(server):
 
 def require_icu(server):
     if server.psql("SELECT count(*) FROM pg_collation WHERE collprovider = 'i'") == "0":
-        does_not_apply("this build of Postgres has no ICU")
+        left_out("no ICU in Postgres", "set PG_BIN to a build that has it")
 
 
 async def examined(server):

@@ -10,7 +10,7 @@ from agent.cli.options import echo, echo_stderr
 from agent.setup.assembly import read_answers
 from agent.setup.compose import adoption as adopting
 from agent.setup.compose.catalogue import draft_checks
-from agent.setup.compose.draft import StackDraft
+from agent.setup.compose.draft import StackDraft, docker_checks, read_checks
 from agent.setup.compose.group import ROLES, Adoption
 from agent.setup.compose.override import SIDECAR
 from agent.setup.compose.project import Project
@@ -31,13 +31,14 @@ def init_stack(
     no_failover: bool,
     apply: bool,
     coordinator: str | None = None,
+    docker_socket: bool = False,
 ) -> None:
     """Write the files for the project. Raises QuorateError."""
     if failover is not None and no_failover:
         raise UsageError("--failover cannot be combined with --no-failover")
     output = (output or project.files.directory / "quorate" / "quorate.yaml").absolute()
     answers = {} if answers_file is None else read_answers(answers_file)
-    draft = draft_checks(project)
+    draft = draft_checks(project, read_checks(output), docker_socket=docker_socket)
     adoption = read_adoption(output)
     if project.mismatch and (adoption is not None or failover is not None):
         raise UsageError(f"{project.mismatch}, so starting it with other files could change its services; name the same files with --from")
@@ -64,7 +65,8 @@ def _monitor(project: Project, draft: StackDraft, files: StackFiles, *, has_grou
     if project.mismatch:
         echo_stderr(f"warning: {project.mismatch}, so the checks may not match its services")
     if files.uses_docker_socket:
-        echo_stderr("warning: the sidecar mounts Docker's socket for the checks of type docker, and can therefore control this host")
+        names = ", ".join(docker_checks(files.texts[files.output]))
+        echo_stderr(f"warning: the sidecar mounts Docker's socket, and can therefore control this host. These checks need it: {names}")
     _write(files)
     echo("checks: " + ", ".join(f"{name} ({check['type']})" for name, check in draft.checks.items()))
     echo(f"\nIn {project.files.directory}, run: {project.files.command_text} up -d{'' if has_group else f' {SIDECAR}'}")

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 app = typer.Typer()
 
 EXIT_INCOMPLETE = 1
-STACK_OPTIONS = "--monitor, --failover, --no-failover, --project-name and --env-file"
+STACK_OPTIONS = "--monitor, --docker-socket, --failover, --no-failover, --project-name and --env-file"
 FROM_HELP = "Import patroni.yml, keepalived.conf, sentinel.conf, repmgr.conf, a Compose file or an environment file. Repeatable."
 ADDRESS_HELP = "Address at which other hosts reach this one."
 DATA_DIR_HELP = "Select the local PostgreSQL by data directory."
@@ -45,6 +45,9 @@ ETCD_POLICY_HELP = "Also write a script that creates quorate's etcd user, with a
 REPLACE_SENTINEL_HELP = "Let quorate fail over the Redis that Sentinel manages, and answer Sentinel's clients."
 OUTPUT_HELP = f"File to write, with the secrets beside it (default: {DEFAULT_FILE}, or quorate/quorate.yaml beside a Compose file)."
 MONITOR_HELP = "Monitor the Compose file's services from a sidecar, even if its variables describe a group on other hosts."
+DOCKER_SOCKET_HELP = (
+    "Also check the Compose file's containers for crash loops and missing replicas. The sidecar then mounts Docker's socket."
+)
 FAILOVER_HELP = "Turn this Postgres service of the Compose file into a failover group."
 NO_FAILOVER_HELP = "Return the Compose file's failover group to a single server."
 PROJECT_NAME_HELP = "The Compose project's name, as for docker compose."
@@ -100,6 +103,7 @@ def init(
     *,
     no_failover: Annotated[bool, typer.Option("--no-failover", help=NO_FAILOVER_HELP)] = False,
     monitor: Annotated[bool, typer.Option("--monitor", help=MONITOR_HELP)] = False,
+    docker_socket: Annotated[bool, typer.Option("--docker-socket", help=DOCKER_SOCKET_HELP)] = False,
     replace_sentinel: Annotated[bool, typer.Option("--replace-sentinel", help=REPLACE_SENTINEL_HELP)] = False,
     yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not prompt.")] = False,
     apply: Annotated[bool, typer.Option("--apply", help=APPLY_HELP)] = False,
@@ -118,12 +122,13 @@ def init(
     has_etcd_options = any((etcd, etcd_config, etcd_policy))
     kind = _selected_coordinator(context, coordinator, (consul_config, consul_policy), has_etcd_options=has_etcd_options)
     host_options = (node, address, data_dir, port, members, witnesses, consul_config, consul_policy, vip, replace_sentinel, client)
-    is_requested = any((monitor, no_failover, failover is not None, project_name, env_files))
+    is_requested = any((monitor, docker_socket, no_failover, failover is not None, project_name, env_files))
     if _is_for_stack(sources or [], is_requested=is_requested, has_host_options=has_etcd_options or any(host_options)):
         from agent.cli.init_compose import init_stack  # noqa: PLC0415 - slow, and not always needed
 
         project = _read_project(sources, env_files, project_name)
-        init_stack(project, output, answers, failover, no_failover=no_failover, apply=apply, coordinator=coordinator and coordinator.value)
+        name = coordinator and coordinator.value
+        init_stack(project, output, answers, failover, no_failover=no_failover, apply=apply, coordinator=name, docker_socket=docker_socket)
         return 0
     options = assembly.InitOptions(
         node=node or _default_node(),

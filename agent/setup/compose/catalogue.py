@@ -1,18 +1,19 @@
 """Chooses the checks for the services of a Compose project.
 
 A check must not raise a false alarm. So a protocol is used only if the file proves how to speak it. Otherwise the check falls back to a
-declared port, or to the state of the container.
+declared port, or to the state of the container. The latter needs Docker's socket, so it is the last resort unless the user asks for it.
 """
 
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping, Sequence
 from urllib.parse import urlsplit
 
 from agent.setup.compose import traefik
 from agent.setup.compose.databases import database_check
 from agent.setup.compose.disks import add_disk_checks
-from agent.setup.compose.draft import StackDraft
+from agent.setup.compose.draft import StackDraft, WrittenChecks
 from agent.setup.compose.project import Project, Service, mapping
 from agent.setup.import_result import Keys
 from agent.toolkit.security.masking import mask
@@ -25,6 +26,8 @@ IMAGE_PORTS = {
     "nats": 4222,
 }
 """The ports of images whose port a Compose file seldom declares."""
+_IMAGE_SERVER = re.compile(r"-|(?:mysqld|mariadbd|mongod|memcached|rabbitmq-server|nats-server)\b|$")
+"""The start of a command with which one of these images runs its server."""
 _ONE_TIME_NAME = re.compile(r"(?:^|[-_.])(?:init|setup|seed|migrat\w*|bootstrap|create\w*|configurator|install)(?:$|[-_.])", re.IGNORECASE)
 _KNOWN_NAME = re.compile(r"(postgres|redis|traefik)(?:ql)?")
 _TEST_NAME = re.compile(r"(?:^|[-_.])(?:tests?|e2e|playwright|cypress)$", re.IGNORECASE)
@@ -37,9 +40,9 @@ _PLAIN_REQUEST = re.compile(
 _LOCAL_HOSTS = ("localhost", "127.0.0.1", "0.0.0.0", "::1")  # noqa: S104 - only compared
 
 
-def draft_checks(project: Project) -> StackDraft:
-    """Return the checks for all long-running services."""
-    draft = StackDraft(project.name, remarks=list(project.remarks))
+def draft_checks(project: Project, existing: WrittenChecks | None = None, *, docker_socket: bool = False) -> StackDraft:
+    """Return the checks for all long-running services. With `docker_socket`, add those that see what a network check cannot."""
+    draft = StackDraft(project.name, remarks=list(project.remarks), existing=existing or {})
     awaited = _awaited_jobs(project)
     services = []
     for service in project.services.values():
@@ -52,6 +55,7 @@ def draft_checks(project: Project) -> StackDraft:
         else:
             services.append(service)
     names = {service.name: _add_service(draft, service) for service in services}
+    _add_container_checks(draft, services, names, is_requested=docker_socket)
     traefik.add_route_checks(draft, services, names)
     for service in services:
         add_disk_checks(draft, project, service)
@@ -79,16 +83,31 @@ def _looks_like_a_job(service: Service) -> bool:
 
 
 def _add_service(draft: StackDraft, service: Service) -> str:
-    """Add the checks of one service, and return the name of its main check."""
+    """Add the main check of a service, and return its name."""
     check = _network_check(draft, service) if service.networks else None
     if check is None:
         return draft.add_container_check(service, service.name)
-    name = draft.add_network_check(service, service.name, check)
-    has_untested_healthcheck = bool(service.healthcheck) and check["type"] == "tcp"
-    if service.replicas > 1 or has_untested_healthcheck or _is_restarted(service):
-        # A crash loop also fails the other check, and must not be hidden by it.
-        draft.add_container_check(service, f"{service.name}-containers", requires="" if _is_restarted(service) else name)
-    return name
+    return draft.add_network_check(service, service.name, check)
+
+
+def _add_container_checks(draft: StackDraft, services: Sequence[Service], names: Mapping[str, str], *, is_requested: bool) -> None:
+    """Add a second check for the faults that only Docker sees or, unless that is requested, a remark that lists them."""
+    unwatched = [service for service in services if not draft.has_container_check(service)]
+    port_only = [service for service in unwatched if draft.checks[names[service.name]]["type"] == "tcp"]
+    faults = {
+        "crash loops": [service.name for service in unwatched if _is_restarted(service)],
+        "missing replicas": [service.name for service in unwatched if service.replicas > 1],
+        "failing healthchecks": [service.name for service in port_only if service.healthcheck],
+    }
+    if is_requested:
+        for service in unwatched:
+            if any(service.name in affected for affected in faults.values()):
+                # A crash loop also fails the other check, and must not be hidden by it.
+                requires = "" if _is_restarted(service) else names[service.name]
+                draft.add_container_check(service, f"{service.name}-containers", requires)
+    elif unseen := [f"{fault} ({', '.join(affected)})" for fault, affected in faults.items() if affected]:
+        listed = " or ".join(filter(None, (", ".join(unseen[:-1]), unseen[-1])))
+        draft.remark("containers", f"without --docker-socket, no check detects {listed}")
 
 
 def _is_restarted(service: Service) -> bool:
@@ -114,16 +133,34 @@ def _network_check(draft: StackDraft, service: Service) -> Keys | None:
         # Many applications reject a Host header that they do not know.
         headers: Keys = {"Host": f"localhost:{port}"}
         return {"type": "http", "url": f"http://{service.name}:{port}{path}", "headers": headers, "expect_status": ["2xx", "3xx"]}
-    if service.healthcheck and not routed_ports:  # it says more than an open port
-        return None
     # Of several ports, some are often optional, such as 443 or a debugger's.
-    ports = routed_ports or ([IMAGE_PORTS[service.image_name]] if service.image_name in IMAGE_PORTS else service.ports)
-    if not ports or (len(ports) > 1 and not routed_ports and service.image_name not in IMAGE_PORTS):
+    ports = routed_ports or ((IMAGE_PORTS[service.image_name],) if service.image_name in IMAGE_PORTS else service.ports)
+    if service.healthcheck and not routed_ports:
+        ports = _served_ports(service)
+        if len(ports) != 1:
+            return None
+    if not ports or (len(ports) > 1 and not routed_ports):
         draft.remark(service.name, "only its container is checked, because it has no healthcheck and no single port")
         return None
     advice = "" if service.image_name in IMAGE_PORTS else "; if it has a health URL, change the check to type http"
     draft.remark(service.name, f"only port {ports[0]} is checked{advice}")
     return {"type": "tcp", "address": f"{service.name}:{ports[0]}"}
+
+
+def _served_ports(service: Service) -> tuple[int, ...]:
+    """Return the ports on which a service with a healthcheck evidently listens for other hosts.
+
+    A port that is only exposed is no evidence, because a worker often shares that part of its definition with a web server.
+    """
+    if service.image_name in IMAGE_PORTS:
+        command = " ".join(service.command)
+        sets_address = re.search(r"port|bind|config|(?:^| )-[pfcl]|skip-networking", command) or any(
+            "PORT" in key for key in service.environment
+        )
+        return (IMAGE_PORTS[service.image_name],) if _IMAGE_SERVER.match(command) and not sets_address else ()
+    if len(service.published_ports) < len(service.ports):
+        return ()
+    return tuple(port for port in service.ports if re.search(rf"\b{port}\b", service.healthcheck)) or service.ports
 
 
 def health_request(service: Service, reachable_ports: tuple[int, ...]) -> tuple[int, str] | None:

@@ -2,13 +2,38 @@
 
 from __future__ import annotations
 
+import contextlib
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from itertools import count
+from pathlib import Path
 
+from agent.configuration.loader import read_text
+from agent.configuration.parsing.document import Tree, UnreadableDocument, read_foreign_document
 from agent.setup.compose.interpolation import escape
 from agent.setup.compose.override import SECRETS_DIR
-from agent.setup.compose.project import Service
+from agent.setup.compose.project import Service, mapping
 from agent.setup.import_result import Keys, Remark, Value, to_name
+from agent.toolkit.errors import ConfigurationError
+
+WrittenChecks = Mapping[str, Mapping[str, Tree]]
+"""The checks of a quorate.yaml by name, with their variables unexpanded."""
+
+
+def read_checks(path: Path) -> WrittenChecks:
+    """Return the checks that an earlier run has written. A missing or invalid file has none; its errors are reported elsewhere."""
+    with contextlib.suppress(ConfigurationError, UnreadableDocument):
+        return _checks_in(read_text(path))
+    return {}
+
+
+def docker_checks(text: str) -> list[str]:
+    """Return the names of the checks in a valid quorate.yaml that need Docker's socket."""
+    return [name for name, check in _checks_in(text).items() if check.get("type") == "docker"]
+
+
+def _checks_in(text: str) -> WrittenChecks:
+    return {name: mapping(check) for name, check in mapping(read_foreign_document(text).get("checks")).items()}
 
 
 @dataclass(slots=True)
@@ -25,6 +50,8 @@ class StackDraft:
     mounts: dict[str, str] = field(default_factory=dict)
     """The path in the sidecar of each volume or directory whose file system it measures."""
     remarks: list[Remark] = field(default_factory=list)
+    existing: WrittenChecks = field(default_factory=dict)
+    """The checks that quorate.yaml already has. Each takes the place of a new check of the same name."""
 
     def remark(self, service: str, sentence: str) -> None:
         self.remarks.append(Remark(service, sentence))
@@ -39,6 +66,11 @@ class StackDraft:
         if not self.networks & set(target.networks):
             self.networks.add(target.networks[0])
         return self.add(name, {key: _escaped(value) for key, value in check.items()})
+
+    def has_container_check(self, service: Service) -> bool:
+        """Return whether a new or an existing check asks Docker about the service."""
+        checks = (*self.existing.values(), *(check for name, check in self.checks.items() if name not in self.existing))
+        return any(str(check.get("compose_service")).endswith(f"/{escape(service.name)}") for check in checks)
 
     def add_container_check(self, service: Service, name: str, requires: str = "") -> str:
         """Add a check that asks Docker about the service's containers and their healthchecks, and return its name."""

@@ -94,8 +94,7 @@ def assert_only_the_sidecar_is_added(own_options: str, arguments: str, capsys: p
     del after["services"]["quorate"]
     assert (after["name"], after["services"]) == (before["name"], before["services"])
     checks = yaml.safe_load(Path(command[1], "quorate/quorate.yaml").read_text(encoding="utf-8"))["checks"]
-    crash_loop_checks = {f"{name}-containers" for name, service in before["services"].items() if "restart" in service}
-    assert checks.keys() == before["services"].keys() | crash_loop_checks
+    assert checks.keys() == before["services"].keys()
     assert init(arguments, capsys) == command
 
 

@@ -10,6 +10,7 @@ import pytest
 import yaml
 
 from agent.cli.init_compose import init_stack
+from agent.cli.main import run
 from agent.configuration.loader import load
 from agent.setup.compose.catalogue import draft_checks
 from agent.setup.compose.interpolation import interpolate
@@ -50,6 +51,12 @@ def init(file: Path) -> None:
         ({"image": "a", "expose": [3000], "healthcheck": {"test": "curl http://localhost:3000/"}}, "docker"),
         ({"image": "a", "expose": [3000], "healthcheck": {"test": "curl -f http://localhost:3000/ | grep ok"}}, "docker"),
         ({"image": "a", "healthcheck": {"test": "curl -f http://localhost:3000/"}}, "docker"),
+        ({"image": "a", "ports": ["8000:3000"], "healthcheck": {"test": "node check.js"}}, "tcp 3000"),
+        ({"image": "a", "ports": [9001, 9000], "healthcheck": {"test": "nc -z localhost:9000"}}, "docker"),
+        ({"image": "a", "ports": ["1:9001", "2:9000"], "healthcheck": {"test": "curl localhost:9000 | grep ok"}}, "tcp 9000"),
+        ({"image": "mysql", "healthcheck": {"test": "mysqladmin ping"}}, "tcp 3306"),
+        ({"image": "mysql", "command": "--port=3307", "healthcheck": {"test": "mysqladmin ping"}}, "docker"),
+        ({"image": "mongo", "command": "sh /backup.sh", "healthcheck": {"test": "test -e /done"}}, "docker"),
         ({"image": "a", "ports": ["53:53/udp", "127.0.0.1:8000:80"]}, "tcp 80"),
         ({"image": "a", "ports": ["80:80"], "network_mode": "host"}, "docker"),
     ],
@@ -155,7 +162,7 @@ def test_each_https_host_gets_a_certificate_check_that_expects_trust_only_from_a
     assert [checks[f"{name}-route"]["url"] for name in "abd"] == ["https://proxy:443/"] * 3
 
 
-def test_each_file_system_of_a_database_and_each_restarted_container_is_checked(tmp_path: Path) -> None:
+def test_each_file_system_of_a_database_is_checked(tmp_path: Path) -> None:
     services = {
         "db": {"image": "postgres:18", "volumes": ["data:/var/lib/postgresql", "./init:/docker-entrypoint-initdb.d"], "restart": "always"},
         "cache": {"image": "redis", "volumes": ["cache:/data"], "restart": "no", "ports": [6379]},
@@ -166,6 +173,34 @@ def test_each_file_system_of_a_database_and_each_restarted_container_is_checked(
     checks = checks_of(tmp_path, services, {}, {"data": {}, "cache": {}, "nfs": {"driver_opts": {"type": "nfs"}}})
     paths = {name: check["path"] for name, check in checks.items() if check["type"] == "storage"}
     assert paths == {"docker-disk": "/var/lib/quorate", "orders-disk": "/mnt/orders", "documents-disk": "/mnt/documents"}
-    assert {name: check.get("requires") for name, check in checks.items() if check["type"] == "docker"} == {"db-containers": None}
     volumes = yaml.safe_load((tmp_path / "compose.override.yaml").read_text())["services"]["quorate"]["volumes"]
     assert volumes[-2:] == ["nfs:/mnt/orders:ro", "./documents:/mnt/documents:ro"]
+
+
+def test_socket_is_mounted_only_on_request_or_for_a_service_without_another_check(tmp_path: Path, capsys: pytest.CaptureFixture) -> None:
+    services = {
+        "cache": {"image": "redis", "restart": "always"},
+        "web": {"image": "shop", "expose": [80], "deploy": {"replicas": 2}},
+        "orders": {"image": "mysql", "healthcheck": {"test": "mysqladmin ping"}},
+    }
+
+    def outcome(*options: str) -> tuple[dict, bool, list[str]]:
+        (tmp_path / "compose.yaml").write_text(json.dumps({"services": services}))
+        assert run(["init", "--from", str(tmp_path / "compose.yaml"), *options]) == 0
+        checks = yaml.safe_load((tmp_path / "quorate/quorate.yaml").read_text())["checks"]
+        return (
+            {name: check.get("requires") for name, check in checks.items() if check["type"] == "docker"},
+            "docker.sock" in (tmp_path / "compose.override.yaml").read_text(),
+            [line for line in capsys.readouterr().err.splitlines() if "socket" in line],
+        )
+
+    remark = (
+        "containers: without --docker-socket, no check detects crash loops (cache), missing replicas (web) or failing healthchecks (orders)"
+    )
+    warning = "warning: the sidecar mounts Docker's socket, and can therefore control this host. These checks need it: "
+    assert outcome() == ({}, False, [remark])
+    added = {"cache-containers": None, "web-containers": ["web"], "orders-containers": ["orders"]}
+    assert outcome("--docker-socket") == outcome() == (added, True, [warning + ", ".join(added)])
+    shutil.rmtree(tmp_path / "quorate")
+    services["worker"] = {"image": "shop", "restart": "always"}
+    assert outcome() == ({"worker": None}, True, [remark, warning + "worker"])

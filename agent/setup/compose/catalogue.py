@@ -54,7 +54,7 @@ def draft_checks(project: Project, existing: WrittenChecks | None = None, *, doc
             draft.remark(service.name, "not monitored, because it seems to run once and exit; if it keeps running, set `restart`")
         else:
             services.append(service)
-    names = {service.name: _add_service(draft, service) for service in services}
+    names = {service.name: _add_service(draft, project, service) for service in services}
     _add_container_checks(draft, services, names, is_requested=docker_socket)
     traefik.add_route_checks(draft, services, names)
     for service in services:
@@ -82,12 +82,16 @@ def _looks_like_a_job(service: Service) -> bool:
     return restart == "no" or _ONE_TIME_NAME.search(service.name) is not None
 
 
-def _add_service(draft: StackDraft, service: Service) -> str:
+def _add_service(draft: StackDraft, project: Project, service: Service) -> str:
     """Add the main check of a service, and return its name."""
-    check = _network_check(draft, service) if service.networks else None
+    check = _network_check(draft, project, service) if service.networks else None
     if check is None:
         return draft.add_container_check(service, service.name)
-    return draft.add_network_check(service, service.name, check)
+    name = draft.add_network_check(service, service.name, check)
+    if check.get("role") == "standby" and draft.existing.get(name, check).get("type") in ("tcp", "docker"):
+        # The existing check takes the place of the new one, and does not see replication.
+        draft.add_network_check(service, f"{name}-replication", check | {"requires": [name]})
+    return name
 
 
 def _add_container_checks(draft: StackDraft, services: Sequence[Service], names: Mapping[str, str], *, is_requested: bool) -> None:
@@ -118,8 +122,8 @@ def _is_restarted(service: Service) -> bool:
     )
 
 
-def _network_check(draft: StackDraft, service: Service) -> Keys | None:
-    if (check := database_check(draft, service)) is not None:
+def _network_check(draft: StackDraft, project: Project, service: Service) -> Keys | None:
+    if (check := database_check(draft, project, service)) is not None:
         return check
     if traefik.is_traefik(service):
         return traefik.traefik_check(draft, service)

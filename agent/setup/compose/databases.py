@@ -3,13 +3,19 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 
 from agent.setup.compose.draft import StackDraft
 from agent.setup.compose.interpolation import interpolate
-from agent.setup.compose.project import Service
+from agent.setup.compose.project import Project, Service, mapping
 from agent.setup.import_result import Keys
 
 _POSTGRES_IMAGE = re.compile(r"postgres(?:ql)?(?:-repmgr|-\d.*)?|postgis|pgvector|pgvecto-rs|timescaledb(?:-ha)?|paradedb|pgautoupgrade")
+_POSTGRES_PROGRAM = re.compile(r"(?:^|(?<!-[Udh])[\s/;])postgres(?= +-|\s*$)")
+"""The server in a command or script, as opposed to a client's user, database or host of that name."""
+_CLONE_HOST = re.compile(r"""(?: -h *| --host[= ]|\bhost=|://(?:[^@\s]*@)?)["']?([\w.-]+)""")
+_STANDBY_SETUP = re.compile(r"pg_basebackup[^\n;|&]* (?:-[PvwW]*R|--write-recovery-conf)|standby\.signal")
+_IS_RECEIVING_SQL = "SELECT EXISTS (SELECT FROM pg_stat_wal_receiver)"
 _REDIS_IMAGE = re.compile(r"(?:redis|valkey)(?:-sentinel|-stack|-stack-server)?")
 _REDIS_PROGRAM = re.compile(r"\b(?:redis|valkey)-(?:server|sentinel)\b")
 _SENTINEL = re.compile(r"\b(?:redis|valkey)-sentinel\b|--sentinel\b")
@@ -17,10 +23,10 @@ _DIRECTIVE = r"""(?:--|^[ \t]*|["'>]|\\n|\becho +){name}[ \t]+("[^"\n]*"|'[^'\n]
 """A directive on a command line, in a configuration file, or in a script that writes one."""
 
 
-def database_check(draft: StackDraft, service: Service) -> Keys | None:
+def database_check(draft: StackDraft, project: Project, service: Service) -> Keys | None:
     """Return the check for the service if it is a database that quorate knows."""
     if is_postgres(service):
-        return _postgres_check(draft, service)
+        return _postgres_check(draft, service, _origin(project, service))
     return _redis_check(draft, service) if is_redis(service) else None
 
 
@@ -32,7 +38,9 @@ def is_redis(service: Service) -> bool:
 def is_postgres(service: Service) -> bool:
     """Return whether the service runs a Postgres server. Its image is also used for clients, such as backup jobs."""
     command = re.sub(r"^\S*entrypoint\S* ?", "", " ".join(service.command))
-    runs_server = not service.command or command.startswith("-") or re.search(r"(?:^|[ /;])postgres(?: +-|\s*$)", command) is not None
+    runs_server = not service.command or command.startswith("-") or _POSTGRES_PROGRAM.search(command) is not None
+    if not runs_server and "pg_basebackup" in (script := _start_script(service)):
+        runs_server = _POSTGRES_PROGRAM.search(script) is not None
     is_custom_image = "pg_isready" in service.healthcheck and _variable(service, "PASSWORD") + _variable(service, "PASSWORD_FILE") != ""
     return runs_server and (_POSTGRES_IMAGE.fullmatch(service.image_name) is not None or is_custom_image)
 
@@ -47,24 +55,88 @@ def _variable(service: Service, suffix: str) -> str:
     return service.environment.get(f"POSTGRES_{suffix}") or service.environment.get(f"POSTGRESQL_{suffix}") or ""
 
 
-def _postgres_check(draft: StackDraft, service: Service) -> Keys:
-    option = re.search(r"(?:-p +|\bport=)([0-9]{1,5})\b", " ".join(service.command))
-    port = option[1] if option else service.environment.get("PGPORT") or _variable(service, "PORT_NUMBER") or "5432"
-    login: Keys | None = None
+def _start_script(service: Service) -> str:
+    """Return the command and the mounted scripts that it names, with the variables expanded."""
+    command = " ".join(service.command)
+    scripts = (service.read_file(path) or "" for path in re.findall(r"/[^\s;'\"]+\.sh\b", command))
+    text = re.sub(r"(?m)^\s*#.*$", "", "\n".join((command, *scripts))).replace("\\\n", " ")
+    return re.sub(
+        r"\$\{(\w+)(?::?-([^{}]*))?\}|\$(\w+)", lambda match: service.environment.get(match[1] or match[3]) or match[2] or "", text
+    )
+
+
+def _is_bitnami_standby(service: Service) -> bool:
+    return _variable(service, "REPLICATION_MODE") in ("slave", "replica")
+
+
+def _cloned_host(service: Service) -> str:
+    """Return the host from which the service copies its data directory, or "" if it creates its own."""
+    if _is_bitnami_standby(service):
+        return _variable(service, "MASTER_HOST")
+    clone = re.search(r"pg_basebackup[^\n;|&]* -[^\n;|&]*", _start_script(service))
+    if clone is None:
+        return ""
+    host = _CLONE_HOST.search(clone[0])
+    return host[1] if host else service.environment.get("PGHOST", "")
+
+
+def _host_names(service: Service) -> Iterable[object]:
+    yield from (service.name, service.definition.get("container_name"), service.definition.get("hostname"))
+    for network in mapping(service.definition.get("networks")).values():
+        if isinstance(aliases := mapping(network).get("aliases"), list):
+            yield from aliases
+
+
+def _origin(project: Project, service: Service) -> Service:
+    """Return the service that has created this server's roles: itself, or the primary of which it is a physical copy."""
+    chain = [service]
+    while host := _cloned_host(chain[-1]):
+        upstream = next((other for other in project.services.values() if host in _host_names(other) and is_postgres(other)), None)
+        if upstream is None or upstream is chain[-1]:
+            break
+        if upstream in chain:  # each can copy the other, so either may be the primary
+            return service
+        chain.append(upstream)
+    return chain[-1]
+
+
+def _postgres_port(service: Service, *, is_copy: bool) -> str:
+    arguments = " ".join(service.command)
+    if is_copy:  # a port that comes before the server's start is the primary's
+        *before_start, arguments = _POSTGRES_PROGRAM.split(_start_script(service))
+        arguments = arguments if before_start else ""
+    option = re.search(r"(?:-p +|\bport=)([0-9]{1,5})\b", arguments)
+    return option[1] if option else service.environment.get("PGPORT") or _variable(service, "PORT_NUMBER") or "5432"
+
+
+def _postgres_login(draft: StackDraft, service: Service) -> Keys | None:
+    """Give the sidecar the service's password, and return the option that refers to it, or None if it is unknown."""
     if password := _variable(service, "PASSWORD"):
-        login = draft.password_option(service, password)
-    elif path := _variable(service, "PASSWORD_FILE"):
-        login = draft.password_file_option(service, path)
-    elif _variable(service, "HOST_AUTH_METHOD") == "trust":
-        login = {}
-    user = postgres_user(service)
-    if login is None or (_variable(service, "USER_FILE") and user == "postgres"):
+        return draft.password_option(service, password)
+    if path := _variable(service, "PASSWORD_FILE"):
+        return draft.password_file_option(service, path)
+    return {} if _variable(service, "HOST_AUTH_METHOD") == "trust" else None
+
+
+def _postgres_check(draft: StackDraft, service: Service, origin: Service) -> Keys:
+    is_copy = origin is not service
+    port = _postgres_port(service, is_copy=is_copy)
+    if is_copy and service.name in draft.existing:
+        _postgres_login(draft, service)  # the existing check may read the standby's own password
+    login = _postgres_login(draft, origin)
+    user = postgres_user(origin)
+    if login is None or (_variable(origin, "USER_FILE") and user == "postgres"):
         draft.remark(service.name, "only its port is checked, because its user or password was not found; add a check of type postgres")
         return {"type": "tcp", "address": f"{service.name}:{port}"}
-    is_superuser = user == "postgres" or "bitnami" not in service.image
+    is_superuser = user == "postgres" or "bitnami" not in origin.image
     quoted_user = user if re.fullmatch(r"[\w.-]+", user) else "'" + re.sub(r"(['\\])", r"\\\1", user) + "'"
     dsn = f"host={service.name} port={port} user={quoted_user} dbname=postgres"
-    return {"type": "postgres", "level": "deep" if is_superuser else "readiness", "dsn": dsn, **login}
+    check: Keys = {"type": "postgres", "level": "deep" if is_superuser else "readiness", "dsn": dsn, **login}
+    if is_copy and (_is_bitnami_standby(service) or _STANDBY_SETUP.search(_start_script(service))):
+        check["role"] = "standby"
+        if not is_superuser:  # an ordinary role sees only whether there is a WAL receiver
+            check["query"] = _IS_RECEIVING_SQL
+    return check
 
 
 def _redis_check(draft: StackDraft, service: Service) -> Keys | None:

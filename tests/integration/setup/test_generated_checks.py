@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
 from collections.abc import Callable
 from pathlib import Path
 
@@ -14,6 +15,8 @@ from agent.cli.main import run
 from agent.configuration.loader import load
 from agent.monitoring.catalogue import catalogue_of
 from agent.setup import detect_postgres, detect_redis, neighbours
+from agent.setup.compose.catalogue import draft_checks
+from agent.setup.compose.project import read_project
 from checks.base import Check, Result, RunLog
 from tests.plugins.left_out import require_part
 from tests.polling import eventually
@@ -28,6 +31,10 @@ pytestmark = [pytest.mark.slow, pytest.mark.extended]
 def init(file: Path, *args: object) -> Callable[..., None]:
     """Run init on the node `one`. Return a function that waits until a check reports the given status and cause."""
     assert run(["init", "--yes", "--node", "one", "--address", "127.0.0.1", "--output", str(file), *map(str, args)]) == 0
+    return expectation(file)
+
+
+def expectation(file: Path) -> Callable[..., None]:
     configuration = load(file, {})
 
     async def probe(name: str) -> Result:
@@ -91,6 +98,37 @@ def test_generated_checks_detect_postgres_failures(tmp_path: Path) -> None:
 
         (tmp_path / "monitor.password").write_text("wrong")
         expect("one-pg-main-deep", "unknown", "authentication_failed")
+
+
+@pytest.mark.parametrize(
+    ("image", "failure"), [("postgres", ("degraded", "replication_broken")), ("bitnami/postgresql", ("unhealthy", "unexpected_content"))]
+)
+def test_check_of_a_stacks_own_standby_detects_that_replication_has_stopped(tmp_path: Path, image: str, failure: tuple[str, str]) -> None:
+    with contextlib.ExitStack() as stack:
+        primary = stack.enter_context(new_server(oldest_and_newest()[-1]))
+        primary.start()
+        primary.psql(f"CREATE ROLE shop LOGIN PASSWORD 'secret' {'SUPERUSER' if image == 'postgres' else ''}")  # as each image creates it
+        standby = stack.enter_context(standby_of(primary, "copy"))
+        services = {
+            "db": {"image": image, "environment": {"POSTGRES_USER": "shop", "POSTGRES_PASSWORD": "secret"}},
+            "copy": {"image": image, "command": f"sh -c 'pg_basebackup -h db -R; exec postgres -p {standby.port}'"},
+        }
+        (tmp_path / "compose.yaml").write_text(json.dumps({"services": services}))
+        draft = draft_checks(read_project([tmp_path / "compose.yaml"]))
+        check = draft.checks["copy"] | {"on": ["one"]}
+        check["dsn"] = check["dsn"].replace("host=copy", "host=127.0.0.1")
+        check["password"] = draft.passwords[Path(check.pop("password_file")).name]
+        (tmp_path / "quorate.yaml").write_text(json.dumps({"nodes": {"one": {}}, "checks": {"copy": check}}))
+        expect = expectation(tmp_path / "quorate.yaml")
+        expect("copy", "healthy")
+
+        for statement in ("ALTER SYSTEM SET primary_slot_name = 'lost'", "SELECT pg_reload_conf()"):  # as after a failover
+            standby.psql(statement)
+        expect("copy", *failure)
+        primary.psql("SELECT pg_create_physical_replication_slot('lost')")
+        expect("copy", "healthy")
+        standby.psql("SELECT pg_promote()")
+        expect("copy", "unhealthy", "wrong_role")
 
 
 def test_generated_checks_detect_redis_failures(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -204,3 +204,51 @@ def test_socket_is_mounted_only_on_request_or_for_a_service_without_another_chec
     shutil.rmtree(tmp_path / "quorate")
     services["worker"] = {"image": "shop", "restart": "always"}
     assert outcome() == ({"worker": None}, True, [remark, warning + "worker"])
+
+
+PRIMARY = {"image": "postgres", "container_name": "shop-db", "environment": {"POSTGRES_USER": "shop", "POSTGRES_PASSWORD": "secret"}}
+
+
+@pytest.mark.parametrize(
+    ("service", "port", "role"),
+    [
+        ({"environment": {"PGHOST": "db"}, "command": ["bash", "-c", "pg_basebackup -D copy -R; exec postgres -D copy"]}, 5432, "standby"),
+        (
+            {"command": ["bash", "-c", "until pg_basebackup -Rp 1 -p 6000 \\\n --host=shop-db; do sleep 1; done\npostgres\n"]},
+            5432,
+            "standby",
+        ),
+        ({"entrypoint": "/clone.sh", "volumes": ["./clone.sh:/clone.sh"], "environment": {"FROM": "db"}}, 5433, "standby"),
+        ({"command": "sh -c 'pg_basebackup -d postgres://copier@db/ -D copy; postgres -D copy'"}, 5432, None),
+        (
+            {"image": "bitnami/postgresql", "environment": ["POSTGRESQL_REPLICATION_MODE=slave", "POSTGRESQL_MASTER_HOST=db"]},
+            5432,
+            "standby",
+        ),
+    ],
+)
+def test_copy_of_a_postgres_is_checked_with_the_login_of_its_primary(tmp_path: Path, service: dict, port: int, role: str | None) -> None:
+    script = '# pg_basebackup -h old\npg_basebackup -h "$FROM"\ntouch standby.signal\nexec gosu postgres postgres -p 5433\n'
+    check = checks_of(tmp_path, {"copy": {"image": "postgres"} | service, "db": PRIMARY}, {"clone.sh": script})["copy"]
+    assert (check["type"], check["level"], check.get("role")) == ("postgres", "deep", role)
+    assert check["dsn"] == f"host=copy port={port} user=shop dbname=postgres"
+    assert check["password_file"] == "/etc/quorate/secrets/db.service.password"
+
+
+def test_backup_job_and_copy_of_an_unknown_server_get_no_login(tmp_path: Path) -> None:
+    services = {
+        "db": PRIMARY,
+        "backup": {"image": "postgres", "command": "sh -c 'while sleep 9; do pg_basebackup -h db -U postgres -D /new -R; done'"},
+        "copy": {"image": "postgres", "command": "sh -c 'pg_basebackup -h elsewhere -R; postgres'"},
+    }
+    checks = checks_of(tmp_path, services, {})
+    assert (checks["backup"]["type"], checks["copy"]["type"]) == ("docker", "tcp")
+
+
+def test_standby_whose_port_is_already_checked_gets_a_second_check(tmp_path: Path) -> None:
+    services = {"db": PRIMARY, "copy": {"image": "postgres", "command": "sh -c 'pg_basebackup -h db -R; postgres'"}}
+    checks_of(tmp_path, services | {"copy": {"image": "postgres"}}, {})
+    checks = checks_of(tmp_path, services, {})
+    assert checks["copy"] == {"type": "tcp", "address": "copy:5432"}
+    assert (checks["copy-replication"]["role"], checks["copy-replication"]["requires"]) == ("standby", ["copy"])
+    assert checks_of(tmp_path, services, {}) == checks

@@ -9,6 +9,7 @@ from pathlib import PurePosixPath
 from typing import NamedTuple
 
 from agent.configuration.parsing.document import Tree, UnreadableDocument, read_foreign_document
+from agent.setup.compose.constraints import meets_constraints
 from agent.setup.compose.draft import StackDraft
 from agent.setup.compose.project import Service
 from agent.setup.import_result import Keys
@@ -48,27 +49,79 @@ def traefik_check(draft: StackDraft, service: Service) -> Keys | None:
     return None if port is None else {"type": "tcp", "address": f"{service.name}:{port}"}
 
 
+class _Proxy(NamedTuple):
+    service: Service
+    settings: Mapping[str, str]
+    suffix: str
+    """Ends the names of the checks through this Traefik. The first one has none."""
+
+
 def add_route_checks(draft: StackDraft, services: Sequence[Service], names: Mapping[str, str]) -> None:
-    """Add a request through Traefik for each router, and a check for each certificate. `names` has the main check of each service."""
-    proxy = next((service for service in services if is_traefik(service) and service.networks), None)
+    """Check each router and certificate through each Traefik that serves it. `names` has the main check of each service."""
+    traefiks = [service for service in services if is_traefik(service) and service.networks]
+    routed = [
+        service for service in services if _routers(_labels(service)) and _labels(service).get("traefik.enable", "").lower() != "false"
+    ]
     for service in services:
-        labels = {} if _labels(service).get("traefik.enable", "").lower() == "false" else _labels(service)
-        from_files = _dynamic_settings(service) if service is proxy else {}
-        routers = [match[1] for key in labels | from_files if (match := _RULE.fullmatch(key))]
-        if proxy is None:
-            if routers:
-                draft.remark(service.name, "its routes are not checked, because no service of this project was recognised as Traefik")
+        if is_traefik(service) and not service.networks:
+            draft.remark(service.name, "no route is checked through it, because it has a network_mode")
+        elif service in routed and not any(map(is_traefik, services)):
+            draft.remark(service.name, "its routes are not checked, because no service of this project was recognised as Traefik")
+    for traefik in traefiks:
+        proxy = _Proxy(traefik, _settings(traefik), "" if traefik is traefiks[0] else f"-{traefik.name}")
+        for service in services:
+            labels = _labels(service) if service in routed else {}
+            # A single Traefik whose configuration cannot be read is what the labels were written for.
+            if labels and (proxy.settings or len(traefiks) > 1) and (reason := _why_not_served(draft.project, proxy, service)):
+                draft.remark(service.name, f"its routes are not checked through {traefik.name}, {reason}")
+                labels = {}
+            _add_routers(draft, proxy, service, labels, names)
+
+
+def _routers(labels: Mapping[str, str]) -> list[str]:
+    return [match[1] for key in labels if (match := _RULE.fullmatch(key))]
+
+
+def _why_not_served(project: str, proxy: _Proxy, service: Service) -> str:
+    """Return a clause that says why this Traefik may not serve the service's labels, or "" if it does."""
+    settings = proxy.settings
+    provider = next((name for name in ("providers.docker", "providers.swarm") if _is_on(settings, name)), None)
+    if provider is None:
+        return "which has no Docker provider" if settings else "whose configuration was not found"
+    labels = _labels(service)
+    if settings.get(f"{provider}.exposedbydefault", "").lower() == "false" and labels.get("traefik.enable", "").lower() != "true":
+        return "which requires the label traefik.enable=true"
+    if constraints := settings.get(f"{provider}.constraints"):
+        is_met = meets_constraints(
+            constraints, {**service.labels, "com.docker.compose.project": project, "com.docker.compose.service": service.name}
+        )
+        if not is_met:
+            return "whose constraints were not understood" if is_met is None else "whose constraints exclude it"
+    preferred = labels.get("traefik.docker.network") or settings.get(f"{provider}.network")
+    networks = [name for name in service.networks if preferred in (name, f"{project}_{name}")] or service.networks
+    return "which is not on its network" if networks and not set(networks) & set(proxy.service.networks) else ""
+
+
+def _add_routers(draft: StackDraft, proxy: _Proxy, service: Service, labels: Mapping[str, str], names: Mapping[str, str]) -> None:
+    """Add the checks for the routers in these labels and, if the service is this Traefik, in its files."""
+    traefik = proxy.service
+    from_files = _dynamic_settings(traefik) if service is traefik else {}
+    labels = {**labels, **from_files}
+    for router in _routers(labels):
+        prefix = f"traefik.http.routers.{router}."
+        entry_point = _entry_point_of(proxy.settings, labels, router)
+        if entry_point is not None and entry_point.uses_tls:
+            _add_certificate_checks(draft, proxy, entry_point, labels, router, names[traefik.name])
+        is_own = service is traefik or (is_traefik(service) and labels.get(f"{prefix}service", "").endswith("@internal"))
+        if is_own and f"{prefix}rule" not in from_files:  # a dashboard, or a redirection
             continue
-        for router in routers:
-            _add_certificate_checks(draft, proxy, labels | from_files, router, names[proxy.name])
-            if service is proxy and f"traefik.http.routers.{router}.rule" not in from_files:  # its dashboard, or a redirection
-                continue
-            check = _route_check(proxy, labels | from_files, router, draft.checks[names[service.name]])
-            if check is None:
-                draft.remark(service.name, f"the router {router} is not checked, because its rule or entry point was not understood")
-            else:
-                check["requires"] = list(dict.fromkeys((names[proxy.name], names[service.name])))
-                draft.add_network_check(proxy, f"{router}-route", check)
+        if entry_point is None:
+            draft.remark(service.name, f"the router {router} is not checked through {traefik.name}, where its entry point was not found")
+        elif (check := _route_check(traefik, entry_point, labels, router, draft.checks[names[service.name]])) is None:
+            draft.remark(service.name, f"the router {router} is not checked through {traefik.name}, because its rule was not understood")
+        else:
+            check["requires"] = list(dict.fromkeys((names[traefik.name], names[service.name])))
+            draft.add_network_check(traefik, f"{router}-route{proxy.suffix}", check)
 
 
 class _EntryPoint(NamedTuple):
@@ -77,42 +130,42 @@ class _EntryPoint(NamedTuple):
     uses_tls: bool
 
 
-def _entry_point_of(proxy: Service, labels: Mapping[str, str], router: str) -> _EntryPoint | None:
+def _entry_point_of(settings: Mapping[str, str], labels: Mapping[str, str], router: str) -> _EntryPoint | None:
     """Return the entry point through which a router is checked: of several, the one on port 443 if the router has TLS."""
     prefix = f"traefik.http.routers.{router}."
-    settings = _settings(proxy)
     ports = {name: port for name, port in _entry_points(settings).items() if name != "traefik"} or {"http": 80}
     has_tls = labels.get(f"{prefix}tls", "true").lower() != "false" and any(key.startswith(f"{prefix}tls") for key in labels)
     listed = [name.strip().lower() for name in labels.get(f"{prefix}entrypoints", "").split(",") if name.strip()]
-    name = next((name for name in listed or ports if (ports.get(name) == 443) == has_tls), next(iter(listed), ""))
-    if name not in ports:
+    defaults = [name for name in ports if settings.get(f"entrypoints.{name}.asdefault", "").lower() == "true"]
+    served = [name for name in listed or defaults or ports if name in ports]
+    if not served or (has_tls and not settings):  # the port for TLS cannot be guessed
         return None
+    name = next((name for name in served if (ports[name] == 443) == has_tls), served[0])
     return _EntryPoint(name, ports[name], has_tls or any(key.startswith(f"entrypoints.{name}.http.tls") for key in settings))
 
 
-def _add_certificate_checks(draft: StackDraft, proxy: Service, labels: Mapping[str, str], router: str, proxy_check: str) -> None:
+def _add_certificate_checks(
+    draft: StackDraft, proxy: _Proxy, entry_point: _EntryPoint, labels: Mapping[str, str], router: str, proxy_check: str
+) -> None:
     """Add a check for each host name of an HTTPS router. Only a certificate from a public ACME server is expected to be trusted."""
-    entry_point = _entry_point_of(proxy, labels, router)
-    if entry_point is None or not entry_point.uses_tls:
-        return
     prefix = f"traefik.http.routers.{router}."
-    settings = _settings(proxy)
+    settings = proxy.settings
     resolver = labels.get(f"{prefix}tls.certresolver") or settings.get(f"entrypoints.{entry_point.name}.http.tls.certresolver")
     server = settings.get(f"certificatesresolvers.{resolver}.acme.caserver".lower(), PUBLIC_ACME_SERVER)
+    is_trusted = _is_on(settings, f"certificatesresolvers.{resolver}".lower()) and server == PUBLIC_ACME_SERVER
     hosts = (host for match in _HOSTS.finditer(labels[f"{prefix}rule"]) for host in re.findall(r"[`\"]([^`\"]*)[`\"]", match[1]))
     for host in hosts:
-        is_known = any(check.get("names") == [host] for check in draft.checks.values())
+        is_known = any(check.get("names") == [host] and check.get("requires") == [proxy_check] for check in draft.checks.values())
         if not is_known and re.fullmatch(_HOST_NAME, host) and not host.endswith("localhost") and mask(host) == host:
-            check: Keys = {"type": "tls", "address": f"{proxy.name}:{entry_point.port}", "names": [host], "every": "30s"}
-            check |= {} if resolver and server == PUBLIC_ACME_SERVER else {"verify": False}
-            draft.add_network_check(proxy, f"{host[-51:]}-certificate", check | {"requires": [proxy_check]})
+            check: Keys = {"type": "tls", "address": f"{proxy.service.name}:{entry_point.port}", "names": [host], "every": "30s"}
+            check |= {} if is_trusted else {"verify": False}
+            draft.add_network_check(proxy.service, f"{host[-51:]}-certificate{proxy.suffix}", check | {"requires": [proxy_check]})
 
 
-def _route_check(proxy: Service, labels: Mapping[str, str], router: str, backend_check: Keys) -> Keys | None:
+def _route_check(proxy: Service, entry_point: _EntryPoint, labels: Mapping[str, str], router: str, backend_check: Keys) -> Keys | None:
     prefix = f"traefik.http.routers.{router}."
     matchers = dict(_MATCHER.findall(labels[f"{prefix}rule"].partition("||")[0]))
-    entry_point = _entry_point_of(proxy, labels, router)
-    if not matchers or not matchers.keys() <= {"Host", "Path", "PathPrefix"} or entry_point is None:
+    if not matchers or not matchers.keys() <= {"Host", "Path", "PathPrefix"}:
         return None
     uses_tls = entry_point.uses_tls
     host = matchers.get("Host", "localhost")

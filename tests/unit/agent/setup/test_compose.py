@@ -150,8 +150,8 @@ def test_each_https_host_gets_a_certificate_check_that_expects_trust_only_from_a
 
     settings = {
         "entryPoints": {"web": {"address": ":80"}, "secure": {"address": ":443"}},
-        "providers": {"file": {"filename": "/etc/traefik/traefik.yml"}},
-        "certificatesResolvers": {"Staging": {"acme": {"caServer": "https://acme.example.test/"}}},
+        "providers": {"file": {"filename": "/etc/traefik/traefik.yml"}, "docker": {}},
+        "certificatesResolvers": {"Staging": {"acme": {"caServer": "https://acme.example.test/"}}, "le": {"acme": {}}},
         "http": {"routers": {"a": router("Host(`a.test`) || Host(`b.test`)", {"certResolver": "le"}), "b": router("Host(`c.test`)", {})}},
     }
     labels = ["traefik.http.routers.d.rule=Host(`d.test`, `a.test`, `d.localhost`)", "traefik.http.routers.d.tls.certresolver=Staging"]
@@ -160,6 +160,50 @@ def test_each_https_host_gets_a_certificate_check_that_expects_trust_only_from_a
     certificates = {check["names"][0]: (check["address"], check.get("verify", True)) for check in checks.values() if check["type"] == "tls"}
     assert certificates == {f"{name}.test": ("proxy:443", name in "ab") for name in "abcd"}
     assert [checks[f"{name}-route"]["url"] for name in "abd"] == ["https://proxy:443/"] * 3
+
+
+def test_route_is_requested_through_each_traefik_that_serves_it(tmp_path: Path, capsys: pytest.CaptureFixture) -> None:
+    def proxy(*options: str, network: str = "default") -> dict:
+        return {"image": "traefik", "command": ["--entrypoints.secure.address=:443", *options], "networks": [network]}
+
+    def app(name: str, entry_points: str, *labels: str) -> dict:
+        router = {"rule": f"Host(`{name}.test`)", "entrypoints": entry_points, "tls.certresolver": "le"}
+        return {"image": "shop", "labels": [*(f"traefik.http.routers.{name}.{key}={value}" for key, value in router.items()), *labels]}
+
+    services = {
+        "first": proxy("--providers.docker", "--certificatesresolvers.le.acme.tlschallenge"),
+        "second": proxy("--providers.docker.exposedByDefault=false", "--entrypoints.office.address=:8443"),
+        "public": proxy("--providers.docker.constraints=Label(`zone`, `public`) && !(Label(`a`, `b`) || LabelRegex(`zone`, `^x`))"),
+        "old": proxy("--providers.docker.constraints=Tag(`web`)"),
+        "files": proxy("--providers.file.filename=/routes.yml") | {"volumes": ["./routes.yml:/routes.yml"]},
+        "apart": proxy("--providers.docker", network="other"),
+        "shop": app("shop", "secure", "traefik.enable=true", "zone=public"),
+        "admin": app("admin", "office", "traefik.enable=true"),
+        "blog": app("blog", "secure"),
+    }
+    checks = checks_of(tmp_path, services, {"routes.yml": "http: {routers: {docs: {rule: 'Host(`docs.test`)', tls: {}}}}"})
+    assert {name: (check["url"], check["requires"]) for name, check in checks.items() if "-route" in name} == {
+        "shop-route": ("https://first:443/", ["first", "shop"]),
+        "blog-route": ("https://first:443/", ["first", "blog"]),
+        "shop-route-second": ("https://second:443/", ["second", "shop"]),
+        "admin-route-second": ("https://second:8443/", ["second", "admin"]),
+        "shop-route-public": ("https://public:443/", ["public", "shop"]),
+        "docs-route-files": ("https://files:443/", ["files"]),
+    }
+    assert {name: (check["address"], check.get("verify", True)) for name, check in checks.items() if name.startswith("shop-test")} == {
+        "shop-test-certificate": ("first:443", True),
+        "shop-test-certificate-second": ("second:443", False),
+        "shop-test-certificate-public": ("public:443", False),
+    }
+    remarks = capsys.readouterr().err.splitlines()
+    assert [line.partition(" through ")[2] for line in remarks if line.startswith("blog: its routes")] == [
+        "second, which requires the label traefik.enable=true",
+        "public, whose constraints exclude it",
+        "old, whose constraints were not understood",
+        "files, which has no Docker provider",
+        "apart, which is not on its network",
+    ]
+    assert "admin: the router admin is not checked through first, where its entry point was not found" in remarks
 
 
 def test_each_file_system_of_a_database_is_checked(tmp_path: Path) -> None:

@@ -21,7 +21,7 @@ from urllib.parse import SplitResult, urlsplit
 
 from agent.toolkit.background_import import import_in_thread
 from agent.toolkit.clients.relay import Relay, ReplyTooLarge
-from agent.toolkit.clients.swarm import SwarmService, parse_service, parse_task
+from agent.toolkit.clients.swarm import SwarmService, is_absent, parse_service, parse_task
 from agent.toolkit.connections import Streams, connect_to
 from agent.toolkit.errors import QuorateError
 from agent.toolkit.security.tls import Tls, TlsError
@@ -43,6 +43,8 @@ NOT_MODIFIED = 304
 """The container was already started or stopped."""
 UNSUPPORTED_VERSION = 400
 """The engine does not support the API version in the path. The response body confirms this cause."""
+DENIED = (401, 403, 404, 405)
+"""A proxy in front of the Engine does not pass the request on."""
 NO_SUCH_CONTAINER = 404
 NOT_RUNNING = 409
 NOT_RUNNING_TEXTS = ("is not running", "can only kill running containers")
@@ -159,9 +161,29 @@ class DockerClient:
         def with_tasks(service: SwarmService, api: Client) -> SwarmService:
             return replace(service, tasks=tuple(map(parse_task, api.tasks({"service": [service.identity]}))))  # type: ignore[no-untyped-call]
 
+        def paused_tasks(service: SwarmService, api: Client) -> frozenset[str]:
+            paused = api.containers(filters={"label": f"com.docker.swarm.service.id={service.identity}", "status": "paused"})
+            return frozenset(str(container["Labels"].get("com.docker.swarm.task.id")) for container in paused)
+
+        def absent_nodes(api: Client) -> frozenset[str]:
+            return frozenset(str(node["ID"]) for node in api.nodes() if is_absent(node))
+
         with self._explaining():
             service = await self._request("list the replicas", find)
-            return None if service is None else await self._request("list the tasks", partial(with_tasks, service))
+            if service is None:
+                return None
+            service = await self._request("list the tasks", partial(with_tasks, service))
+            paused = await self._list_if_permitted("list the paused containers", partial(paused_tasks, service))
+            absent = await self._list_if_permitted("list the nodes", absent_nodes) if service.stopped_nodes else frozenset()
+        return replace(service, paused_tasks=paused, absent_nodes=absent)
+
+    async def _list_if_permitted(self, task: str, call: Callable[[Client], frozenset[str]]) -> frozenset[str]:
+        try:
+            return await self._request(task, call)
+        except DockerError as error:
+            if error.status not in DENIED:
+                raise
+        return frozenset()
 
     async def has_systemd_cgroups(self) -> bool:
         """Return whether the engine uses the systemd cgroup driver."""

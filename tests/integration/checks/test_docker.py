@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -123,3 +124,27 @@ async def test_swarm_service_without_tasks_is_unhealthy(engine: DockerServer) ->
     engine.cli("service", "create", "--detach", "--no-resolve-image", "--name=web", "--replicas=0", IMAGE, "sleep", "600")
     result = await probe(DockerCheck(Level.LIVENESS, DockerOptions(swarm_service="web", host=engine.host)))
     assert (result.status, result.causes, result.facts) == (Status.UNHEALTHY, ("too_few_replicas",), ServiceFacts(0, 0))
+
+
+async def test_swarm_service_is_read_through_a_proxy_that_forbids_containers(engine: DockerServer) -> None:
+    forbidden = []
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        request = await reader.readuntil(b"\r\n\r\n")
+        if b"/containers/" in request:
+            forbidden.append(request)
+            writer.write(b"HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n")
+        else:
+            response, upstream = await asyncio.open_unix_connection(engine.host.removeprefix("unix://"))
+            upstream.write(request.replace(b"keep-alive", b"close"))
+            writer.write(await response.read())
+            upstream.close()
+        writer.close()
+
+    if engine.cli("info", "--format={{.Swarm.LocalNodeState}}") != "active":
+        engine.cli("swarm", "init", "--advertise-addr=127.0.0.1", "--listen-addr=127.0.0.1")
+    engine.cli("service", "create", "--detach", "--no-resolve-image", "--name=api", "--replicas=0", IMAGE, "sleep", "600")
+    async with await asyncio.start_server(serve, "127.0.0.1", 0) as proxy:
+        host = f"tcp://127.0.0.1:{proxy.sockets[0].getsockname()[1]}"
+        result = await probe(DockerCheck(Level.LIVENESS, DockerOptions(swarm_service="api", host=host)))
+    assert (result.facts, len(forbidden)) == (ServiceFacts(0, 0), 1)

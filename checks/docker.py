@@ -26,6 +26,7 @@ from agent.toolkit.clients.docker_client import (
     DockerError,
 )
 from agent.toolkit.clock import SystemClock
+from agent.toolkit.option_types import Duration
 from agent.toolkit.text import as_suffix, clean
 from checks.base import CheckOptions, Facts, FactsT, Level, Measurement, Result, Status, Unit
 from checks.crash_loop import RestartWatch, RestartWatchOptions, TaskWatch
@@ -61,6 +62,8 @@ class DockerOptions(TlsCheckOptions, RestartWatchOptions):
     """The name of a Swarm service. The Docker Engine must be a manager."""
     replicas: int | None = Field(default=None, ge=1, le=10_000)
     """How many replicas of the service must run. Default: as many as Compose has created, or as Swarm wants."""
+    may_exit_within: Duration | None = None
+    """The Compose service is also healthy if all its containers have exited with code 0 within this time of their start."""
     host: Annotated[str, AfterValidator(_validate_host)] = "unix:///var/run/docker.sock"
     """The Docker Engine: unix:///path, tcp://HOST:PORT, context://NAME, or `env` for the one that the `docker` command would use."""
     image: str | None = None
@@ -74,6 +77,8 @@ class DockerOptions(TlsCheckOptions, RestartWatchOptions):
             raise ValueError("image requires container")
         if self.container is not None and self.replicas is not None:
             raise ValueError("replicas requires compose_service or swarm_service")
+        if self.compose_service is None and self.may_exit_within is not None:
+            raise ValueError("may_exit_within requires compose_service")
         return self
 
 
@@ -135,6 +140,7 @@ shop-container:
   #compose_service: shop/web         # PROJECT/SERVICE
   #swarm_service: shop_web           # STACK_SERVICE; the Docker Engine must be a manager
   #replicas: 3                       # how many must run; default: as many as Compose has created, or as Swarm wants
+  #may_exit_within: 30s              # compose_service: also healthy if it exits with code 0 this soon after its start
   host: unix:///var/run/docker.sock  # or tcp://HOST:PORT, context://NAME, or env (DOCKER_HOST or the current context)
   #ca: /etc/quorate/tls/ca.pem       # and the other TLS keys, as for http; any of them enables TLS over tcp://
   #image: shop:2                     # deep: the expected image, as `docker ps` shows it
@@ -189,6 +195,8 @@ shop-container:
         containers = await self._engine.compose_containers(*name.split("/"))
         if not containers:
             return None
+        if all(_has_exited_early(container, self.options.may_exit_within) for container in containers.values()):
+            return _Reading(healthy(f"{name} has exited with code 0"), ServiceFacts(0, 0))
         running = [container for container in containers.values() if container.state is ContainerState.RUNNING]
         ready = [container for container in running if container.health not in ("starting", "unhealthy")]
         facts = ServiceFacts(len(running if self.level is Level.LIVENESS else ready), self.options.replicas or len(containers))
@@ -214,6 +222,11 @@ shop-container:
         if facts.running >= facts.expected:
             return healthy(sentence)
         return (degraded if facts.running else unhealthy)(Cause.TOO_FEW_REPLICAS, f"{sentence}{as_suffix(reason)}")
+
+
+def _has_exited_early(container: Container, limit_s: float | None) -> bool:
+    """Return whether the container seems to have finished by itself. One that is stopped may exit with code 0 too, but later."""
+    return limit_s is not None and container.ran_for_s is not None and container.ran_for_s <= limit_s and container.exit_code == 0
 
 
 def _engine_failure(error: DockerError) -> Finding:

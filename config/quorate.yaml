@@ -149,6 +149,7 @@ checks:                                # health checks by name; each has a type,
     #compose_service: shop/web         # PROJECT/SERVICE
     #swarm_service: shop_web           # STACK_SERVICE; the Docker Engine must be a manager
     #replicas: 3                       # how many must run; default: as many as Compose has created, or as Swarm wants
+    #may_exit_within: 30s              # compose_service: also healthy if it exits with code 0 this soon after its start
     host: unix:///var/run/docker.sock  # or tcp://HOST:PORT, context://NAME, or env (DOCKER_HOST or the current context)
     #ca: /etc/quorate/tls/ca.pem       # and the other TLS keys, as for http; any of them enables TLS over tcp://
     #image: shop:2                     # deep: the expected image, as `docker ps` shows it

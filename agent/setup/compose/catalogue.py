@@ -26,6 +26,8 @@ IMAGE_PORTS = {
     "nats": 4222,
 }
 """The ports of images whose port a Compose file seldom declares."""
+TEMPLATE_EXIT = "30s"
+"""A service that only holds settings for others exits at once. A worker that was stopped has usually run for longer."""
 _IMAGE_SERVER = re.compile(r"-|(?:mysqld|mariadbd|mongod|memcached|rabbitmq-server|nats-server)\b|$")
 """The start of a command with which one of these images runs its server."""
 _ONE_TIME_NAME = re.compile(r"(?:^|[-_.])(?:init|setup|seed|migrat\w*|bootstrap|create\w*|configurator|install)(?:$|[-_.])", re.IGNORECASE)
@@ -86,7 +88,10 @@ def _add_service(draft: StackDraft, project: Project, service: Service) -> str:
     """Add the main check of a service, and return its name."""
     check = _network_check(draft, project, service) if service.networks else None
     if check is None:
-        return draft.add_container_check(service, service.name)
+        name = draft.add_container_check(service, service.name)
+        if not (_is_restarted(service) or service.ports or service.healthcheck or service.replicas > 1):  # it may be a template
+            draft.checks[name]["may_exit_within"] = TEMPLATE_EXIT
+        return name
     name = draft.add_network_check(service, service.name, check)
     if check.get("role") == "standby" and draft.existing.get(name, check).get("type") in ("tcp", "docker"):
         # The existing check takes the place of the new one, and does not see replication.

@@ -14,6 +14,7 @@ import ssl
 import threading
 from collections.abc import Callable, Iterator
 from dataclasses import KW_ONLY, dataclass, replace
+from datetime import datetime
 from enum import StrEnum
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -91,6 +92,8 @@ class Container:
     image: str = ""
     """The image name with which it was created."""
     name: str = ""
+    ran_for_s: float | None = None
+    """How long its last run took, or None unless it has exited."""
 
     @property
     def has_processes(self) -> bool:
@@ -347,4 +350,13 @@ def _parse_container(details: Any) -> Container:
         bool(state.get("OOMKilled")),
         str((details.get("Config") or {}).get("Image") or ""),
         str(details.get("Name") or "").removeprefix("/"),
+        _ran_for_s(state),
     )
+
+
+def _ran_for_s(state: Any) -> float | None:
+    """Return None for times that cannot be read, because a fence needs the rest of the state."""
+    if state["Status"] == ContainerState.EXITED:
+        with contextlib.suppress(KeyError, TypeError, ValueError):
+            return (datetime.fromisoformat(state["FinishedAt"]) - datetime.fromisoformat(state["StartedAt"])).total_seconds()
+    return None

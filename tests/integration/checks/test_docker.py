@@ -103,6 +103,29 @@ async def test_replicas_of_a_compose_service_are_counted(engine: DockerServer) -
     assert await state() == (Status.UNHEALTHY, too_few, ServiceFacts(0, 2))
 
 
+async def test_only_an_early_exit_with_code_0_is_accepted(engine: DockerServer) -> None:
+    labels = [f"--label=com.docker.compose.{label}" for label in ("project=shop", "service=base", "oneoff=False")]
+
+    async def state(**options: str) -> tuple[Status, str]:
+        result = await probe(DockerCheck(Level.READINESS, DockerOptions(compose_service="shop/base", host=engine.host, **options)))
+        return result.status, result.sentence
+
+    def run_to_its_end(script: str) -> None:
+        engine.create("shop-base-1", script, *labels)
+        engine.cli("start", "shop-base-1")
+        engine.cli("wait", "shop-base-1")
+
+    down = (Status.UNHEALTHY, "0 of 1 replicas of shop/base are ready")
+    engine.create("shop-base-1", "exit 0", *labels)
+    assert await state(may_exit_within="1h") == down, "it has never started"
+    run_to_its_end("sleep 1")
+    assert await state(may_exit_within="1h") == (Status.HEALTHY, "shop/base has exited with code 0")
+    assert await state(may_exit_within="100ms") == down
+    assert await state() == down
+    run_to_its_end("exit 3")
+    assert await state(may_exit_within="1h") == down
+
+
 async def test_compose_service_in_a_crash_loop_is_unhealthy(engine: DockerServer, tmp_path: Path) -> None:
     labels = (f"--label=com.docker.compose.{label}" for label in ("project=shop", "service=worker", "oneoff=False"))
     engine.create("shop-worker-1", "sleep 1; exit 3", "--restart=always", *labels)

@@ -296,3 +296,9 @@ def test_standby_whose_port_is_already_checked_gets_a_second_check(tmp_path: Pat
     assert checks["copy"] == {"type": "tcp", "address": "copy:5432"}
     assert (checks["copy-replication"]["role"], checks["copy-replication"]["requires"]) == ("standby", ["copy"])
     assert checks_of(tmp_path, services, {}) == checks
+
+
+def test_only_a_service_that_shows_no_sign_of_running_for_long_may_exit(tmp_path: Path) -> None:
+    signs = {"base": {}, "a": {"restart": "always"}, "b": {"ports": [80, 81]}, "c": {"healthcheck": {"test": "true"}}, "d": {"scale": 2}}
+    checks = checks_of(tmp_path, {name: {"image": "shop"} | keys for name, keys in signs.items()}, {})
+    assert {name: check.get("may_exit_within") for name, check in checks.items()} == dict.fromkeys("abcd") | {"base": "30s"}

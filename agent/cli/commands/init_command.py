@@ -124,12 +124,8 @@ def init(
     host_options = (node, address, data_dir, port, members, witnesses, consul_config, consul_policy, vip, replace_sentinel, client)
     is_requested = any((monitor, docker_socket, no_failover, failover is not None, project_name, env_files))
     if _is_for_stack(sources or [], is_requested=is_requested, has_host_options=has_etcd_options or any(host_options)):
-        from agent.cli.init_compose import init_stack  # noqa: PLC0415 - slow, and not always needed
-
-        project = _read_project(sources, env_files, project_name)
-        name = coordinator and coordinator.value
-        init_stack(project, output, answers, failover, no_failover=no_failover, apply=apply, coordinator=name, docker_socket=docker_socket)
-        return 0
+        stack = _read_project(sources, env_files, project_name)
+        return _init_stack(stack, output, answers, failover, coordinator, no_failover=no_failover, apply=apply, docker_socket=docker_socket)
     options = assembly.InitOptions(
         node=node or _default_node(),
         address=address,
@@ -222,6 +218,15 @@ def _selected_coordinator(
     if kinds >= {*Coordinator}:
         raise UsageError("the options for Consul cannot be combined with those for etcd")
     return next((kind.value for kind in kinds if kind is not None), None)
+
+
+def _init_stack(
+    project: Project, output: Path | None, answers: Path | None, failover: str | None, coordinator: Coordinator | None, **flags: bool
+) -> int:
+    from agent.cli.init_compose import init_stack  # noqa: PLC0415 - slow, and not always needed
+
+    init_stack(project, output, answers, failover, coordinator=coordinator and coordinator.value, **flags)
+    return 0
 
 
 def _init_hosts(options: InitOptions, output: Path, paths: CoordinatorFiles, *, yes: bool, apply: bool) -> int:

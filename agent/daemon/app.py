@@ -46,6 +46,7 @@ from agent.node.wiring import open_coordinator, peers_of
 from agent.reporting.events import EventLog
 from agent.reporting.log_setup import configure_logging
 from agent.reporting.metrics import Metrics
+from agent.reporting.remedies import runs_in_container
 from agent.toolkit.background_import import import_in_thread
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import ConfigurationError
@@ -196,6 +197,7 @@ class App:
             coordinators=coordinators,
             audit=audit,
             metrics=metrics,
+            in_container=runs_in_container(self._environment),
             tokens=tokens,
             peer_keys=peer_keys,
             peers=None if peer_keys is None else peers_of(configuration, node, peer_keys, clock),

@@ -20,6 +20,7 @@ from agent.engines.parts import parts_of
 from agent.group.fences.kernel_lease import remove_stale_rules
 from agent.group.loop import GroupLoop
 from agent.node.parts import Parts
+from agent.reporting.remedies import remedies
 from agent.toolkit.errors import ConfigurationError, CoordinationError, WatchdogError
 from agent.toolkit.files import StorageError
 from agent.toolkit.threads import in_thread
@@ -96,7 +97,7 @@ async def release_from_watchdog(parts: Parts, names: Sequence[str]) -> None:
             if parts.watchdog is not None and parts.groups[name].context.watchdog is not None:
                 await parts.watchdog.unregister(name)
         except WatchdogError as error:
-            advice = "If it has not been restarted since an upgrade, run `systemctl kill quorate-watchdog`. Then reload again"
+            advice = remedies(in_container=parts.in_container).watchdog_keeps_group.format(node=parts.node)
             raise ConfigurationError((f"the watchdog still guards {name}: {error}. {advice}",)) from None
 
 

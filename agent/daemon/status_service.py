@@ -110,6 +110,7 @@ class StatusService:
             traffic=self._traffic.status,
             silences=self._silences.active(),
             competes_for_cpu=competes_with(pid for service in services if service is not None and (pid := service.main_pid())),
+            in_container=parts.in_container,
         )
         document = with_hosts(document, {name: node.address for name, node in parts.configuration.nodes.items()})
         return replace(document, check_verdicts=check_verdicts(document))
@@ -165,7 +166,7 @@ class StatusService:
     def _group(self, name: str, now: Instant) -> GroupStatus | None:
         results = self._preconditions.compare(name)
         if name in self._parts.sentinel_groups:
-            return self._parts.sentinel_groups[name].status(results)
+            return self._parts.sentinel_groups[name].status(results, in_container=self._parts.in_container)
         loop = self._parts.groups[name]
         if loop.view is None or loop.decision is None:
             return None
@@ -180,6 +181,7 @@ class StatusService:
         sync_wait = sync_wait_status(decision.sync_wait, now)
         restart = loop.context.runtime_state.restart_reason
         full_status = replace(status, members=members, blockers=blockers, reasons=reasons, sync_wait=sync_wait, restart_wanted=restart)
+        full_status = replace(full_status, in_container=self._parts.in_container)
         full_status = with_client_route(replace(full_status, findings=(*results, *status.findings)), view, now)
         watch = self._parts.watches.setdefault(name, GroupWatch())
         watch.observe(view, decision.sync_wait, now, self._parts.clock.wall_s())

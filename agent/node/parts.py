@@ -47,6 +47,7 @@ class Parts:
     metrics: Metrics
     configuration_digest: bytes = b""
     """Identifies the text from which `configuration` was loaded."""
+    in_container: bool = False
     tokens: TokenFile | None = None
     peer_keys: AcceptedKeys | None = None
     peers: PeerClient | None = None

@@ -197,9 +197,8 @@ def _check_conditions(document: StatusDocument, check_nodes: Mapping[str, frozen
             is_healthy = name in healthy or any((node, name) not in listed for node in nodes & reporting)
             yield AlertCondition(ConditionKind.CHECK, name, False if is_healthy else None, resolved_text)
     for node in document.others:
-        unreachable = _condition(
-            ConditionKind.CHECK, f"checks on {node.name}", f"{node.name} reports its checks again", unreported_verdict(node)
-        )
+        unreported = unreported_verdict(node, in_container=document.in_container)
+        unreachable = _condition(ConditionKind.CHECK, f"checks on {node.name}", f"{node.name} reports its checks again", unreported)
         if node.configured_checks:
             yield unreachable if unreachable.is_failing or node.heard_s is not None else replace(unreachable, is_failing=None)
 

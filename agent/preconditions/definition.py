@@ -105,6 +105,11 @@ class Context:
         return None if loop is None else loop.view
 
     @property
+    def in_container(self) -> bool:
+        """Whether the test runs in an agent that runs in a container."""
+        return self.agent is not None and self.agent.parts.in_container
+
+    @property
     def is_leader(self) -> bool:
         return (view := self.view) is not None and view.held_lease is not None
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 
 from agent.decision.severity import SKIPPED, Severity, severity_of
 from agent.reporting.backup_status import BackupStatus
+from agent.reporting.remedies import filled, remedies
 from agent.reporting.status import CheckStatus, GateStatus, Level, OtherCheck, OtherNode, StatusDocument, Step, Verdict, urgency
 from agent.reporting.traffic_verdict import traffic_verdict
 from agent.toolkit.text import enumeration, pluralise
@@ -38,7 +39,7 @@ def check_verdicts(document: StatusDocument) -> tuple[Verdict, ...]:
         *filter(None, map(backup_verdict, document.backups)),
         *filter(None, map(gate_verdict, document.gates)),
         *filter(None, map(traffic_verdict, document.traffic)),
-        *filter(None, map(unreported_verdict, document.others)),
+        *filter(None, (unreported_verdict(node, in_container=document.in_container) for node in document.others)),
     )
     return tuple(sorted(problems, key=lambda verdict: urgency(verdict.level))) or tuple(_without_problems(document))
 
@@ -110,10 +111,10 @@ def gate_verdict(gate: GateStatus) -> Verdict | None:
     return Verdict(Level.UNKNOWN if gate.state == "unknown" else Level.FAIR, f"gate {gate.name} is {gate.state}", gate.sentence, step)
 
 
-def unreported_verdict(node: OtherNode) -> Verdict | None:
+def unreported_verdict(node: OtherNode, *, in_container: bool) -> Verdict | None:
     """Return a verdict if the node should run checks but does not report, and None otherwise."""
     if node.silent_s is None or not node.configured_checks:
         return None
     reason = f"no report for {format_elapsed(node.silent_s)}; its agent is down, or the coordinator is unreachable"
-    step = Step(f"Check the host and the coordinator, then run on {node.name}", "systemctl start quorate-agent")
+    step = filled(remedies(in_container=in_container).checks_unreported, node=node.name)
     return Verdict(Level.FAIR, f"{node.name} does not report its checks", reason, step)

@@ -567,6 +567,8 @@ class GroupStatus:
     """Whether the group's `client` has reached this primary through its route. None if that is not required."""
     readiness: ReadinessStatus | None = None
     """None for a Sentinel group, or if an older agent answered."""
+    in_container: bool = False
+    """Whether the advice is worded for containers, because this node's agent runs in one."""
 
     @property
     def lost_site(self) -> SiteStatus | None:
@@ -667,6 +669,8 @@ class StatusDocument:
     """The results of all preconditions that this node tests."""
     competes_for_cpu: bool = False
     """Whether the agent has no raised priority, although a local server runs in its control group."""
+    in_container: bool = False
+    """Whether the agent runs in a container."""
 
     @property
     def verdicts(self) -> tuple[Verdict, ...]:

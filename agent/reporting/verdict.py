@@ -18,22 +18,20 @@ from agent.decision.view import RefusalCause, ServiceState
 from agent.decision.wording import primary_name
 from agent.reporting.findings import merged, problem_lines, with_findings
 from agent.reporting.orders import advised_step, plan_status
+from agent.reporting.remedies import filled, remedies
 from agent.reporting.status import GroupStatus, Level, MemberStatus, Role, SiteStatus, Step, Verdict, WritesStatus
 from agent.toolkit.units import format_elapsed
 
 EXPLAIN = Step("To see why each member is not eligible", "quorate explain {group}")
-START_AGENTS = Step("{unreachable}", "systemctl start quorate-agent")
 STEPS: Mapping[str, Step] = MappingProxyType(
     {
         Blocker.PAUSED: Step("To re-enable automatic failover", "quorate resume {group}"),
         Blocker.WENT_BACK: Step("The group must be recovered. For the command, wait a few seconds and run", "quorate status {group}"),
         Blocker.VETO: Step("Stop the former primary, which still accepts writes. For details", "quorate explain {group}"),
-        Blocker.BLIND: Step("Restore the connection to the coordinator. To test it, run on {asked}", "quorate config check --node {asked}"),
-        Blocker.TOO_FEW_VOTERS: START_AGENTS,
-        Blocker.FENCES_MISSING: Step("If the watchdog is not running, run on {asked}", "systemctl start quorate-watchdog"),
+        Blocker.BLIND: Step("Restore the connection to the coordinator. To test it, run on {node}", "quorate config check --node {node}"),
     }
 )
-"""The recommended action for each reason that blocks a failover, the most urgent first. Any other reason gets `EXPLAIN`."""
+"""The recommended action for the most urgent reasons that block a failover, in that order. `_recommended_step` has the others."""
 END_PAUSE = "Start the server manually, unless its host has rebooted. Otherwise let quorate restart it or fail over"
 WAIT_FOR_SYNC_SET = Step("No action is needed yet. Writes resume when the standby responds or is removed from the sync set")
 WAIT_FOR_FAILOVER = Step("No action is needed yet. Recovery is automatic")
@@ -47,16 +45,14 @@ REMEDIES: Mapping[str, str] = MappingProxyType(
         RefusalCause.READ_ONLY: "This does not cause a failover. Unless the setting is intended, run on {node}",
         RefusalCause.WRAPAROUND: "Run VACUUM in the databases with the oldest transaction IDs on {node}",
         RefusalCause.STANDBY_SILENT: WAIT_FOR_SYNC_SET.words,
-        RefusalCause.NO_STANDBY: "Start a standby. Or, to accept commits without one, set sync_timeout to a duration and run on {node}",
         RefusalCause.STANDBY_FLUSH: "Check the disk and the network of the synchronous standby",
         RefusalCause.STANDBY_REPLAY: "Cancel the query that blocks replay on the synchronous standby",
     }
 )
-"""What to do when a running primary refuses writes. With the other causes it hands over to a standby, if one is eligible."""
+"""What to do when a running primary refuses writes. remedies.py has NO_STANDBY. With other causes it hands over to an eligible standby."""
 REMEDY_COMMANDS: Mapping[str, str] = MappingProxyType(
     {
         RefusalCause.READ_ONLY: "psql -c 'ALTER SYSTEM SET default_transaction_read_only = off' -c 'SELECT pg_reload_conf()'",
-        RefusalCause.NO_STANDBY: "systemctl reload quorate-agent",
     }
 )
 
@@ -118,7 +114,9 @@ def _with_advice(verdict: Verdict, group: GroupStatus, local_node: str, advice: 
     if fix is not None and failing is not None and failing.name == group.leader and not group.paused and not request.assume_down:
         return replace(verdict, step=fix, alternative=step)
     if unreachable := [member.name for member in group.members if not member.is_reachable]:
-        first_advice = f"First try to bring back {', '.join(unreachable)} (check the host, then: {START_AGENTS.command})"
+        wording = remedies(in_container=group.in_container)
+        how = wording.bring_back_several if len(unreachable) > 1 else wording.bring_back_one
+        first_advice = f"First try to bring back {', '.join(unreachable)} ({how})"
         step = replace(step, words=f"{first_advice}. {step.words}")
     return replace(verdict, step=step)
 
@@ -158,6 +156,8 @@ def _verdict(group: GroupStatus, writes: WritesStatus, local_node: str) -> Verdi
         )
     if not writes.taken:
         headline = f"{group.name}: {outage} for {format_elapsed(writes.for_s)}"
+        if writes.cause == RefusalCause.NO_STANDBY:
+            return Verdict(Level.BAD, headline, cause, filled(remedies(in_container=group.in_container).no_standby, node=str(writes.node)))
         if writes.cause in REMEDIES:
             return Verdict(
                 Level.BAD, headline, cause, Step(REMEDIES[writes.cause].format(node=writes.node), REMEDY_COMMANDS.get(writes.cause, ""))
@@ -197,9 +197,7 @@ def step_for(finding: Finding, group: GroupStatus, local_node: str) -> Step:
     details = Step("For details", f"quorate explain {group.name}")
     if finding.source != Source.MEMBER:
         return details
-    if unreachable := _unreachable_advice(group):
-        return Step(unreachable, START_AGENTS.command)
-    return _fix_error_step(group, local_node) or _end_wait_step(group) or details
+    return _start_agents_step(group) or _fix_error_step(group, local_node) or _end_wait_step(group) or details
 
 
 def _outage_verdict(group: GroupStatus, headline: str, cause: str, local_node: str) -> Verdict:
@@ -213,14 +211,13 @@ def _outage_verdict(group: GroupStatus, headline: str, cause: str, local_node: s
 
 
 def _recommended_step(group: GroupStatus, local_node: str) -> Step:
-    step = next((STEPS[name] for name in STEPS if name in group.blockers), EXPLAIN)
-    unreachable = _unreachable_advice(group)
-    if step is START_AGENTS and not unreachable:
-        step = EXPLAIN
-    if step is EXPLAIN and (fix := _fix_error_step(group, local_node) or _end_wait_step(group)):
-        return fix
-    variables = {"group": group.name, "asked": local_node, "unreachable": unreachable}
-    return Step(step.words.format_map(variables), step.command.format_map(variables))
+    if step := next((STEPS[name] for name in STEPS if name in group.blockers), None):
+        return filled(step, group=group.name, node=local_node)
+    if Blocker.TOO_FEW_VOTERS in group.blockers:
+        step = _start_agents_step(group)
+    elif Blocker.FENCES_MISSING in group.blockers:
+        step = filled(remedies(in_container=group.in_container).fences_missing, node=local_node)
+    return step or _fix_error_step(group, local_node) or _end_wait_step(group) or filled(EXPLAIN, group=group.name)
 
 
 def _fix_error_step(group: GroupStatus, local_node: str) -> Step | None:
@@ -228,7 +225,7 @@ def _fix_error_step(group: GroupStatus, local_node: str) -> Step | None:
     member = _first_with_error(group, local_node)
     if member is None or member.state is not ServiceState.DOWN:
         return None
-    return Step(f"Fix this error on {member.name}; quorate retries automatically. For the log there", "journalctl -u quorate-agent")
+    return filled(remedies(in_container=group.in_container).member_error, node=member.name)
 
 
 def _end_wait_step(group: GroupStatus) -> Step | None:
@@ -255,12 +252,10 @@ def _end_wait_of(member: MemberStatus, group: GroupStatus) -> Step | None:
     return None
 
 
-def _unreachable_advice(group: GroupStatus) -> str:
-    """Return a message that names the unreachable agents, or an empty string if all are reachable.
-
-    The caller appends the command that starts them.
-    """
+def _start_agents_step(group: GroupStatus) -> Step | None:
+    """Return the recommendation to start the unreachable agents, or None if all are reachable."""
+    wording = remedies(in_container=group.in_container)
     names = [member.name for member in group.members if not member.is_reachable]
     if len(names) > 1:
-        return f"The agents on {', '.join(names[:-1])} and {names[-1]} are unreachable. Check the hosts, then run on each"
-    return f"The agent on {names[0]} is unreachable. Check the host, then run on {names[0]}" if names else ""
+        return filled(wording.agents_unreachable, nodes=f"{', '.join(names[:-1])} and {names[-1]}")
+    return filled(wording.agent_unreachable, node=names[0]) if names else None

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 import sys
 import time
 from typing import Annotated
@@ -51,6 +52,7 @@ from agent.configuration.group_spec import group_spec_of
 from agent.decision.view import IntentKind
 from agent.operations.requests import RequestResult
 from agent.reporting.inventories import REPORT_PERIODS
+from agent.reporting.remedies import remedies, runs_in_container
 from agent.toolkit.errors import UsageError
 from agent.toolkit.files import is_locked
 
@@ -250,7 +252,7 @@ def leave(group: GroupArgument, *, options: ClientOptions) -> None:
     except NoAgentReachable:
         is_running = is_locked(configuration.state_dir / name / "agent.lock")  # it may be starting, or hung
     if is_running:
-        stop_hint = "stop the agent and the watchdog on every host (`systemctl stop quorate.target`)"
+        stop_hint = remedies(in_container=runs_in_container(os.environ)).stop_all_agents
         raise Refused(f"the agent on {name} is still running. Run `quorate pause {group}`, {stop_hint}, then retry")
     try:
         server_state = asyncio.run(hand_back(configuration, group, name))

@@ -21,6 +21,7 @@ from agent.reporting.backup_status import BackupStatus
 from agent.reporting.findings import merged, problem_lines
 from agent.reporting.job_status import JobOutcome, JobsStatus
 from agent.reporting.orders import progress_text
+from agent.reporting.remedies import remedies
 from agent.reporting.status import (
     CheckStatus,
     GroupStatus,
@@ -68,7 +69,7 @@ def render(
     if details:
         parts.append(_headline(document))
         if document.watchdog is not None:
-            parts.append(_watchdog(document.watchdog))
+            parts.append(_watchdog(document, document.watchdog))
     parts += [Text(f"! {problem}", "red") for problem in _node_problems(document, details=details)]
     for group in (group for group in document.groups if selected_group in (None, group.name)):
         pause = _pause_text((histories or {}).get(group.name, ()), document.wall_s) if group.paused else ""
@@ -107,7 +108,7 @@ def _node_problems(document: StatusDocument, *, details: bool) -> Iterator[str]:
     if not details and not document.coordination.up:
         yield f"{document.node} cannot reach the coordinator ({document.coordination.description})"
     if not details and document.watchdog is not None and not document.watchdog.alive:
-        yield WATCHDOG_DOWN_TEXT
+        yield _watchdog_down_text(document)
     yield from document.state_problems
     if not document.groups:
         yield from (result.line for result in document.preconditions if result.defeats_failover or result.is_warning)
@@ -120,13 +121,15 @@ def _headline(document: StatusDocument) -> Text:
     return line.append(f" ({coordination.description})")
 
 
-WATCHDOG_DOWN_TEXT = "the watchdog is not responding, so this node cannot be the primary. Run: systemctl start quorate-watchdog"
+def _watchdog_down_text(document: StatusDocument) -> str:
+    remedy = remedies(in_container=document.in_container).watchdog_down_here.format(node=document.node)
+    return f"the watchdog is not responding, so this node cannot be the primary. {remedy}"
 
 
-def _watchdog(watchdog: WatchdogStatus) -> Text:
+def _watchdog(document: StatusDocument, watchdog: WatchdogStatus) -> Text:
     """Render which protections the watchdog process has, and which it was denied."""
     if not watchdog.alive:
-        return Text(WATCHDOG_DOWN_TEXT, "bold red")
+        return Text(_watchdog_down_text(document), "bold red")
     return Text(f"watchdog (PID {watchdog.pid}): " + "; ".join(_protection(name, state) for name, state in watchdog.protections.items()))
 
 

@@ -249,12 +249,12 @@ class SentinelLoop:
             () if self.follower.endpoints is None else self.follower.endpoints.faults(),
         )
 
-    def status(self, preconditions: tuple[Finding, ...] = ()) -> GroupStatus:
+    def status(self, preconditions: tuple[Finding, ...] = (), *, in_container: bool = False) -> GroupStatus:
         """Return the group's status as this node sees it now."""
         snapshot = self._snapshot()
         now = self._clock.now()
         self._writes = next_availability(self._writes, writes_of(snapshot, now))
-        return status_of(snapshot, self._writes, now, preconditions)
+        return status_of(snapshot, self._writes, now, preconditions, in_container=in_container)
 
     def access(self) -> dict[str, RedisAccess]:
         return access_of(self._snapshot())

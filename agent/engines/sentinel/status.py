@@ -43,7 +43,14 @@ class SentinelSnapshot:
     """The lasting problems of DNS records and proxies. Only the master's host knows them."""
 
 
-def status_of(snapshot: SentinelSnapshot, writes: WriteAvailability, now: Instant, preconditions: tuple[Finding, ...] = ()) -> GroupStatus:
+def status_of(
+    snapshot: SentinelSnapshot,
+    writes: WriteAvailability,
+    now: Instant,
+    preconditions: tuple[Finding, ...] = (),
+    *,
+    in_container: bool = False,
+) -> GroupStatus:
     """Return the group's part of the status document."""
     verdict = snapshot.verdict
     status = GroupStatus(
@@ -71,6 +78,7 @@ def status_of(snapshot: SentinelSnapshot, writes: WriteAvailability, now: Instan
         heirs=rank_members(snapshot.views, verdict.choice, snapshot.members)[0],
         findings=(*_warnings(snapshot), *snapshot.route_faults, *preconditions),
         switchover_loses_writes=bool(snapshot.switchover_loss),
+        in_container=in_container,
     )
     return with_verdict(status, snapshot.node)
 

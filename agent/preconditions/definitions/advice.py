@@ -12,6 +12,7 @@ from agent.decision.severity import Severity
 from agent.preconditions.definition import Context, Observation, Scope, failed, precondition
 from agent.reporting.check_verdicts import backup_verdict
 from agent.reporting.findings import merged
+from agent.reporting.remedies import ON_HOST, remedies
 from agent.reporting.status import GroupStatus, Level, StatusDocument, Verdict
 from agent.reporting.verdict import step_for
 
@@ -137,7 +138,7 @@ def agents_respond(context: Context) -> Iterator[Observation]:
 
 @_in_status(
     consequence="that node cannot be the primary",
-    remedy="Run there: systemctl start quorate-watchdog",
+    remedy=ON_HOST.watchdog_down_there,
     topic="missing_fence",
     in_doctor=Severity.CRITICAL,
 )
@@ -145,19 +146,23 @@ def watchdog_running(context: Context) -> Iterator[Observation]:
     """The watchdog of every member responds."""
     for document in _documents(context):
         if document.watchdog is not None and not document.watchdog.alive:
-            yield failed(document.node, f"the watchdog on {document.node} is not responding", node=document.node)
+            remedy = remedies(in_container=document.in_container).watchdog_down_there.format(node=document.node)
+            yield failed(document.node, f"the watchdog on {document.node} is not responding", remedy=remedy, node=document.node)
 
 
 @_in_status(
     consequence="it may fence late on an overloaded host, or kill a primary instead of suspending it",
-    remedy="Run it with the shipped systemd unit (docs/safety.md#fencing)",
+    remedy=ON_HOST.watchdog_privileges,
 )
 def watchdog_privileges(context: Context) -> Iterator[Observation]:
     """Each watchdog has locked memory, real-time priority and protection from the OOM killer, and can suspend a primary."""
     for document in _documents(context):
         protections = document.watchdog.protections if document.watchdog is not None and document.watchdog.alive else {}
         if missing := [f"{name} ({state})" for name, state in protections.items() if not state.startswith("yes")]:
-            yield failed(document.node, f"the watchdog on {document.node} has no {', no '.join(missing)}", node=document.node)
+            remedy = remedies(in_container=document.in_container).watchdog_privileges.format(node=document.node)
+            yield failed(
+                document.node, f"the watchdog on {document.node} has no {', no '.join(missing)}", remedy=remedy, node=document.node
+            )
 
 
 @_in_status(

@@ -13,6 +13,7 @@ from actions.postgres.session import PostgresSession, error_summary
 from agent.decision.severity import Severity
 from agent.preconditions.definition import Context, Observation, Scope, failed, precondition, unknown
 from agent.preconditions.local_postgres import local_postgres
+from agent.reporting.remedies import ON_HOST, remedies
 
 MAX_FILES = 50
 MAX_FILE_BYTES = 1 << 20
@@ -30,7 +31,7 @@ SELECT path, (pg_stat_file(path, true)).change > pg_conf_load_time(), pg_read_bi
     Scope.MEMBER,
     Severity.WARNING,
     consequence="the edit is not in effect, and would take effect in the next failover",
-    remedy="Run `systemctl reload postgresql` there, or `SELECT pg_reload_conf()`",
+    remedy=ON_HOST.reload_postgres,
     runs_while=lambda context: context.is_server_running,
     needs_agent=True,
 )
@@ -43,6 +44,7 @@ async def postgres_files_loaded(context: Context) -> AsyncIterator[Observation]:
     except (ActionError, psycopg.Error) as error:
         yield unknown("", f"cannot examine the configuration files on {context.node}: {error_summary(error)}")
         return
+    wording = remedies(in_container=context.in_container)
     loaded_digests = context.memory.setdefault("loaded_digests", {})
     for path, is_changed, content in files:
         digest = _digest_without_comments(content or b"")
@@ -52,12 +54,12 @@ async def postgres_files_loaded(context: Context) -> AsyncIterator[Observation]:
                 f"Postgres on {context.node} rejects line {mistakes[path]} of {path}",
                 severity=Severity.CRITICAL,
                 consequence="the edit is not in effect, and the server would not start again",
-                remedy="Correct that line, and run `systemctl reload postgresql` there",
+                remedy=wording.correct_postgres_file,
             )
         elif not is_changed:
             loaded_digests[path] = digest
         elif loaded_digests.get(path) != digest:
-            yield failed(path, f"{path} on {context.node} has changed since Postgres loaded it")
+            yield failed(path, f"{path} on {context.node} has changed since Postgres loaded it", remedy=wording.reload_postgres)
 
 
 def _digest_without_comments(content: bytes) -> bytes:

@@ -102,6 +102,13 @@ async def test_group_is_not_shown_before_its_first_decision(status_harness: Stat
     assert status_harness.service.readiness() == (False, f"group {SPEC.name} has not been evaluated yet")
 
 
+async def test_status_says_that_the_agent_runs_in_a_container(status_harness: StatusHarness) -> None:
+    await status_harness.follow_pg2()
+    in_container = status_harness.build(groups={SPEC.name: status_harness.group.loop}, in_container=True)._status
+    documents = (status_harness.service.status(), in_container.status())
+    assert [(document.in_container, document.groups[0].in_container) for document in documents] == [(False, False), (True, True)]
+
+
 async def test_status_reflects_the_latest_lease_read_without_waiting_for_a_decision(status_harness: StatusHarness) -> None:
     await status_harness.follow_pg2()
     document = status_harness.service.status()

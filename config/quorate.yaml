@@ -51,6 +51,7 @@ nodes:                                 # all agents; each takes its node name fr
     address: 127.0.0.1                 # where other nodes reach this node's services; must be set with several hosts
     api: 127.0.0.1:8480                # HOST:PORT of this agent's API; the agent listens on it
     #listen: 0.0.0.0:8480              # address to listen on if it differs from api, for example in a container
+    #web_url: https://pg1.example.org/ # where people reach this node's web UI, for links; default: api, or no link in a container
     #site: dfw                         # region or data centre; affects only the groups that have sites
     #watchdog:                         # last-resort fencing: a device that resets the host unless quorate's watchdog feeds it
       #device: /dev/watchdog           # the watchdog's user must be able to open it; one node per host

@@ -16,6 +16,14 @@ def host_and_port(address: str) -> tuple[str, int]:
     return matched[1] or matched[2], int(matched[3])
 
 
+def web_url(text: str) -> str:
+    """Return `text` if it is a URL that can be shown to anyone and be given a query. Raises ValueError otherwise."""
+    matched = re.fullmatch(r"https?://(\[[0-9A-Fa-f:.]+\]|[^\s:\[\]/@?#]+)(?::([0-9]{1,5}))?(/[\w.~%/-]*)?", text, re.ASCII)
+    if matched is None or not is_host(matched[1].strip("[]")) or not 1 <= int(matched[2] or 80) <= 65535:
+        raise ValueError("expected an http or https URL without credentials or a query, such as https://db-1.example.org/")
+    return text
+
+
 def docker_address(text: str) -> str:
     """Return `text` if it names one Docker Engine, by its address or its context. Raises ValueError otherwise."""
     if re.fullmatch(r"unix:///\S+|tcp://(\[[0-9A-Fa-f:.]+\]|[^\s:/]+):[0-9]{1,5}|context://[\w.+-]+", text, re.ASCII) is None:

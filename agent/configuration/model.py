@@ -22,7 +22,7 @@ from pydantic import (
 
 from actions.loading import Package
 from actions.vip.options import Vip
-from agent.configuration.address import host_and_port
+from agent.configuration.address import host_and_port, web_url
 from agent.configuration.parsing.document import Tree
 from agent.configuration.routing_kinds import Dns, with_kinds
 from agent.configuration.section import Name, Section
@@ -57,6 +57,7 @@ EXTERNAL_FAILOVER_ENGINES: frozenset[EngineName] = frozenset({"sentinel"})
 Host = Annotated[str, AfterValidator(parse_host), Field(max_length=253)]
 """A host name or IP address, without a port."""
 HostPort = Annotated[str, validated_by(host_and_port)]
+WebUrl = Annotated[str, Field(max_length=2048), AfterValidator(web_url)]
 Text = Annotated[str, Field(min_length=1, max_length=4096)]
 
 
@@ -117,6 +118,8 @@ class Node(Section):
     """HOST:PORT of this agent's API. The agent listens on it unless `listen` is set."""
     listen: HostPort | None = None
     """HOST:PORT to listen on, if it differs from `api` (for example in a container)."""
+    web_url: WebUrl | None = None
+    """URL at which people reach this node's web UI, for links. Default: the address in `api`, or no link in a container."""
     site: Text | None = None
     """Region or data centre of the node. It affects only the groups that have `sites`."""
     watchdog: WatchdogDevice | None = None
@@ -432,8 +435,10 @@ class Configuration(Section):
         """The groups that quorate fails over itself."""
         return {name: group for name, group in self.groups.items() if not group.has_external_failover}
 
-    def page_of(self, node: str) -> str:
-        """Return the URL of a node's web UI."""
+    def page_of(self, node: str, *, in_container: bool) -> str:
+        """Return the URL of a node's web UI, or "" if it is unknown. A browser cannot reach an address in a container network."""
+        if (url := self.nodes[node].web_url) or in_container:
+            return url or ""
         return f"{'http' if self.api.tls is None else 'https'}://{self.nodes[node].api}/"
 
     def in_site(self, site: str | None) -> Configuration:

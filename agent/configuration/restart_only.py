@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterator, Mapping
 
 from pydantic import BaseModel
@@ -13,6 +14,7 @@ from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.text import abridged
 
 MAX_LISTED_KEYS = 12
+RELOADABLE_PATH = re.compile(r"nodes\.[^.]+\.web_url")
 GROUP_SETTINGS: Mapping[str, Callable[[Group], object]] = {
     "fence of a group": lambda group: group.fence,
     "follows_leader of a group": lambda group: group.follows_leader,
@@ -44,6 +46,7 @@ def refuse_restart_only(old: Configuration, new: Configuration) -> None:
         path
         for name in ("state_dir", "coordination", "api", "nodes")
         for path in _changed_keys(getattr(old, name), getattr(new, name), name)
+        if not RELOADABLE_PATH.fullmatch(path)
     ]
     changed += ["the list of groups"] if old.groups.keys() != new.groups.keys() else []
     changed += [

@@ -70,10 +70,14 @@ class Subsystems:
         self._routing = ClientRouting(parts)
         self._history = AvailabilityHistory(parts.node, parts.directory, parts.clock, self._silenced_checks)
         self._scheduler = Scheduler(parts.clock, on_run=self._record_run, is_idle=self._is_check_idle)
-        self._results = ResultExchange(parts.node, parts.clock, parts.coordinator, self._scheduler, self._history)
+        self._results = ResultExchange(
+            parts.node, parts.clock, parts.coordinator, self._scheduler, self._history, in_container=parts.in_container
+        )
         self._gates = GateKeeper(parts.node, parts.clock, self._results, parts.audit)
         self._operations = GroupOperations(parts.clock, parts.coordinator, parts.audit, parts.groups, parts.sentinel_groups)
-        context = SubsystemContext(parts.node, parts.clock, parts.coordinator, self._results, parts.audit, parts.directory)
+        context = SubsystemContext(
+            parts.node, parts.clock, parts.coordinator, self._results, parts.audit, parts.directory, parts.in_container
+        )
         self._silences = Silences(parts.clock, parts.coordinator, parts.audit)
         self._heartbeats = Heartbeats(parts.clock)
         self._remediations = Remediations(context, self._operations, self._silences)
@@ -146,9 +150,11 @@ class Subsystems:
         postgres_group = postgres_groups[0] if len(postgres_groups) == 1 else None
         sources = Sources(self._status, self._operations, self._remediations, self._silences, self._heartbeats, postgres_group)
         application = make_app(sources, parts.metrics, Access(parts.tokens, private=parts.configuration.api.private), peers)
-        host, port = host_and_port(parts.configuration.nodes[parts.node].listen_address)
+        address = parts.configuration.nodes[parts.node].listen_address
+        host, port = host_and_port(address)
         self._serving = await serve(application, host, port, parts.configuration.api.tls)
-        log.info("api.listening", sentence=f"the web UI is at {parts.configuration.page_of(parts.node)}")
+        page = parts.configuration.page_of(parts.node, in_container=parts.in_container)
+        log.info("api.listening", sentence=f"the web UI is at {page}" if page else f"the API and the web UI listen on {address}")
         await write_result(parts.directory, ReloadResult(started_wall_s, tuple(self._reload_errors)))
 
     def _record_run(self, state: CheckState) -> None:

@@ -21,3 +21,4 @@ class SubsystemContext:
     results: ResultExchange
     audit: EventLog
     directory: Path
+    in_container: bool = False

@@ -45,8 +45,18 @@ from checks.base import Status
 class ResultExchange:
     """The check results of all nodes, as one node knows them."""
 
-    def __init__(self, node: str, clock: Clock, coordinator: Coordinator, scheduler: Scheduler, history: AvailabilityHistory) -> None:
+    def __init__(
+        self,
+        node: str,
+        clock: Clock,
+        coordinator: Coordinator,
+        scheduler: Scheduler,
+        history: AvailabilityHistory,
+        *,
+        in_container: bool = False,
+    ) -> None:
         self._node = node
+        self._in_container = in_container
         self._clock = clock
         self._scheduler = scheduler
         self._history = history
@@ -75,7 +85,7 @@ class ResultExchange:
         self._needed = tuple(sorted(needs | set(cloudspaces) | parent_checks | checks_used_by_remediations(configuration)))
         counts = Counter(name for check in configuration.checks.values() for name in check.on or self._nodes)
         self._other_nodes = tuple(
-            OtherNode(name, page=configuration.page_of(name), configured_checks=counts[name])
+            OtherNode(name, page=configuration.page_of(name, in_container=self._in_container), configured_checks=counts[name])
             for name in sorted(configuration.nodes)
             if name != self._node and name in self._nodes
         )

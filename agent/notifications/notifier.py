@@ -72,7 +72,7 @@ class Notifier:
 
     async def reconfigure(self, configuration: Configuration) -> None:
         """Apply a new configuration. Channels that have not changed keep running."""
-        link = web_ui_url(configuration, self._context.node)
+        link = web_ui_url(configuration, self._context.node, in_container=self._context.in_container)
         self._is_single_node = len(configuration.nodes) == 1
         self._check_nodes = {name: frozenset(check.on or configuration.nodes) for name, check in configuration.checks.items()}
         self._check_labels = {name: labels_of(check.labels) for name, check in configuration.checks.items()}
@@ -183,9 +183,11 @@ def _start_supervised(name: str, run: Callable[[], Coroutine[None, None, None]])
     return asyncio.create_task(keep_running(run, RESTART_DELAY_S, "notifications.broken", part=name), name=f"notifications {name}")
 
 
-def web_ui_url(configuration: Configuration, node: str) -> str:
-    """Return the URL of the node's web UI, or "" if it is reachable only from its own host."""
-    return "" if is_local_only(host_and_port(configuration.nodes[node].api)[0]) else configuration.page_of(node)
+def web_ui_url(configuration: Configuration, node: str, *, in_container: bool) -> str:
+    """Return the URL of the node's web UI, or "" if it is unknown or reachable only from its own host."""
+    entry = configuration.nodes[node]
+    is_local = entry.web_url is None and is_local_only(host_and_port(entry.api)[0])
+    return "" if is_local else configuration.page_of(node, in_container=in_container)
 
 
 class HeartbeatSender:

@@ -202,7 +202,7 @@ class OtherNode:
     healthy_checks: int = 0
     checks: tuple[OtherCheck, ...] = ()
     page: str = ""
-    """The URL of its web UI, which has the logs of its checks. Empty if an older agent answered."""
+    """The URL of its web UI, which has the logs of its checks. Empty in a container without `web_url`, or if an older agent answered."""
     configured_checks: int = 0
     """The number of checks that it should run, according to this node's configuration."""
     silent_s: float | None = None

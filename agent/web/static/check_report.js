@@ -13,6 +13,11 @@ const SUFFIXES = [["_wall_s", "timestamp_seconds"], ["_bytes", "bytes"], ["_s", 
 const reportStates = new WeakMap();
 
 export function showReport(container, { check, node }, wall_s) {
+  if (node.other !== null && !node.other.page) {
+    const text = `The measurements and the log are on ${node.node}. To link to its web UI, set nodes.${node.node}.web_url.`;
+    show(container, text, () => [element("p", text)]);
+    return;
+  }
   if (node.other !== null) {
     const href = `${node.other.page}?${new URLSearchParams({ check: check.name })}`;
     show(container, href, () => [within("p", null, link(`Open the measurements and the log on ${node.node}`, href))]);

@@ -81,7 +81,7 @@ function showConnectionError() {
   show(document.getElementById("silent"), connectionError, () => [element("span", `${connectionError}. `)]);
   const age = lastResponseAt === null ? "" : `The data below is ${lasting((Date.now() - lastResponseAt) / 1000)} old.`;
   document.getElementById("age").textContent = age;
-  const pages = (lastStatus?.others ?? []).map((node) => [node.name, node.page]);
+  const pages = (lastStatus?.others ?? []).filter((node) => node.page).map((node) => [node.name, node.page]);
   show(document.getElementById("elsewhere"), pages, () => pages.length ? ["Try another node:", ...pages.map((page) => link(...page))] : []);
   showLevel([{ level: "unknown", sentence: connectionError }]);
 }

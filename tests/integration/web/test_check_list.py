@@ -55,6 +55,7 @@ class TwoNodes(FakeAgent):
     local_checks: tuple[CheckStatus, ...] = (DB, SHOP)
     remote_checks: tuple[CheckStatus, ...] = (DISK,)
     silent_s: float | None = None
+    page: str = "http://127.0.0.1:1/"
     publishes: bool = True
     omitted: int = 0
     problem: str = ""
@@ -64,9 +65,7 @@ class TwoNodes(FakeAgent):
         failing = tuple(
             OtherCheck(entry.name, entry.status, 60.0, entry.sentence) for entry in self.remote_checks if entry.status != "healthy"
         )
-        pg2 = OtherNode(
-            "pg2", 1.0, "", len(self.remote_checks) - len(failing), failing, "http://127.0.0.1:1/", len(self.remote_checks), self.silent_s
-        )
+        pg2 = OtherNode("pg2", 1.0, "", len(self.remote_checks) - len(failing), failing, self.page, len(self.remote_checks), self.silent_s)
         status = replace(document(), groups=(), gates=(), ha=None, checks=self.local_checks, others=(pg2,), silences=self.silences.active())
         return replace(status, check_verdicts=check_verdicts(status))
 
@@ -203,6 +202,16 @@ async def test_long_list_is_paginated_and_a_link_opens_its_check(ui: WebUi) -> N
     await page.press(".check:last-child summary")
     await page.wait_for_text(".report a", "pg2")
     assert await page.run("return document.querySelector('.report a').href") == "http://127.0.0.1:1/?check=disk"
+
+
+async def test_node_without_a_page_is_named_without_a_link(ui: WebUi) -> None:
+    ui.nodes.page = ""
+    page = await ui.open("?node=pg2")
+    await page.wait_for_texts(NAMES, ["disk"])
+    await page.press(".check summary")
+    await page.wait_for_text(".report", "pg2")
+    assert await page.text(".report") == ("The measurements and the log are on pg2. To link to its web UI, set nodes.pg2.web_url.")
+    assert await page.texts(".report a") == []
 
 
 async def test_the_checks_of_a_silent_node_are_stale(ui: WebUi) -> None:

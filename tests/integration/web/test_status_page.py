@@ -58,6 +58,16 @@ async def test_unreachable_agent_is_not_shown_as_healthy(browser: Browser, fake_
     await page.wait_for_texts("#statuses button", ["All 2", "2 stale"])
 
 
+async def test_unreachable_agent_links_only_to_the_nodes_that_have_a_page(browser: Browser, fake_agent: FakeAgent) -> None:
+    fake_agent.document = replace(document(), others=(OtherNode("pg2"), OtherNode("pg3", page="http://127.0.0.1:1/")))
+    page = Page(browser)
+    async with serving(fake_agent) as port:
+        await asyncio.to_thread(browser.open, f"http://127.0.0.1:{port}/")
+        await page.wait_for_text("h1", "pg-main")
+    await page.wait_for_text("#silence", "This agent is unreachable")
+    assert await page.texts("#elsewhere a") == ["pg3"]
+
+
 async def test_a_status_that_cannot_be_shown_is_reported_and_the_page_recovers(page: Page, fake_agent: FakeAgent) -> None:
     await page.run("window.kept = Array.prototype.flatMap; Array.prototype.flatMap = null; window.times.click()")
     assert (await page.tab())[0] == "unknown"

@@ -3,6 +3,7 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import re
 import signal
 import socket
 import sys
@@ -21,6 +22,7 @@ from agent.decision.lease import HeldLease
 from agent.group.commands.lease import shutdown_warning
 from agent.toolkit.errors import ConfigurationError
 from tests.polling import eventually_async
+from tests.servers.webhook_receiver import receiving
 from tests.unit.agent.configuration.conftest import BASE
 from tests.unit.agent.node_harness import NodeHarness, fast_directory, first_record, node_harness
 
@@ -225,6 +227,25 @@ async def test_agent_reloads_valid_files_refuses_invalid_ones_and_exits_on_sigte
         assert await agent.wait_for_exit() == 0
         assert json.loads(agent.lines()[-1])["event"] == "agent.stopped"
         assert not [line for line in agent.lines() if "Traceback" in line]
+
+
+async def test_agent_in_a_container_links_only_to_a_web_url_and_reloads_it(config: Path) -> None:
+    async with receiving() as receiver:
+        channel = f"notifications: {{team: {{webhook: {{url: '{receiver.url}'}}, after: 1s}}}}\n"
+        text = channel + config.read_text()
+        config.write_text(text)
+        async with running_agent(config, "--node", "pg1", environment={"QUORATE_IN_CONTAINER": "yes"}) as agent:
+            listening = json.loads(await agent.wait_for_line("api.listening"))
+            assert listening["sentence"] == f"the API and the web UI listen on {configuration(text).nodes['pg1'].api}"
+            status = json.loads(await status_page(text))
+            assert (status["in_container"], status["others"][0]["page"]) == (True, "")
+            linked = re.sub(r"(pg\d): \{", r"\1: {web_url: 'https://\1.example.test/', ", text)
+            config.write_text(linked + '  door: {type: tcp, address: "127.0.0.1:1", every: 1s, fall: 1}\n')
+            agent.process.send_signal(signal.SIGHUP)
+            await agent.wait_for_line("configuration.reloaded")
+            assert json.loads(await status_page(text))["others"][0]["page"] == "https://pg2.example.test/"
+            await eventually_async(lambda: any(body["link"] == "https://pg1.example.test/" for body in receiver.accepted))
+            assert not [line for line in agent.lines() if "configuration.restarts" in line]
 
 
 async def status_page(text: str) -> str:

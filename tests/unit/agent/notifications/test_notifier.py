@@ -18,6 +18,7 @@ from agent.notifications.notifier import Notifier, web_ui_url
 from agent.reporting.events import EventLog
 from agent.reporting.metrics import Metrics
 from agent.reporting.status import StatusDocument
+from agent.toolkit.errors import ConfigurationError
 from tests.servers.webhook_receiver import Receiver, receiving
 from tests.unit.agent.monitoring.test_gates import empty_history
 from tests.unit.agent.node_harness import ShiftedClock
@@ -128,6 +129,17 @@ async def test_notifier_restarts_after_an_unexpected_exception(harness: Notifier
     assert harness.status_source.failures_left < 0
 
 
-def test_web_ui_url_is_given_only_for_a_node_with_a_reachable_api_address() -> None:
-    text = 'coordination: {local: {path: /c}}\nnodes: {n1: {}, n2: {api: "192.0.2.12:8480"}}\n'
-    assert [web_ui_url(parse(text, "f", {}), node) for node in ("n1", "n2")] == ["", "http://192.0.2.12:8480/"]
+def test_link_is_the_web_url_or_else_an_api_address_that_a_browser_can_reach() -> None:
+    nodes = '{n1: {}, n2: {api: "192.0.2.12:8480"}, n3: {api: "127.0.0.1:8481", web_url: "https://db.example.test"}}'
+    configuration = parse(f"coordination: {{local: {{path: /c}}}}\nnodes: {nodes}\n", "f", {})
+    on_host, in_container = ([web_ui_url(configuration, node, in_container=flag) for node in configuration.nodes] for flag in (False, True))
+    assert on_host == ["", "http://192.0.2.12:8480/", "https://db.example.test"]
+    assert in_container == ["", "", "https://db.example.test"]
+
+
+@pytest.mark.parametrize(
+    "url", ["db.example.test", "javascript:alert(1)", "https://anna:secret@db.example.test/", "http://db/?check=a", "http://db:99999/"]
+)
+def test_web_url_that_cannot_be_linked_to_is_refused(url: str) -> None:
+    with pytest.raises(ConfigurationError, match=r"nodes\.n1\.web_url: expected an http or https URL"):
+        parse(f"coordination: {{local: {{path: /c}}}}\nnodes: {{n1: {{web_url: '{url}'}}}}\n", "f", {})

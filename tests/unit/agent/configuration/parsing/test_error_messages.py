@@ -7,7 +7,7 @@ from agent.configuration.parsing.error_messages import did_you_mean, error_messa
 def test_known_keys_are_found_through_mappings_lists_and_unions() -> None:
     sections = ("alerts", "api", "checks", "coordination", "defaults", "gates", "groups", "ha", "maintenance_windows", "nodes")
     assert known_keys(Configuration, ()) == (*sections, "notifications", "preconditions", "remediations", "state_dir", "traffic")
-    assert known_keys(Configuration, ("nodes", "any")) == ("address", "api", "listen", "site", "watchdog")
+    assert known_keys(Configuration, ("nodes", "any")) == ("address", "api", "listen", "site", "watchdog", "web_url")
     assert known_keys(Configuration, ("groups", "any", "members", "any")) == ("nofailover", "noloadbalance", "nosync", "priority")
     assert known_keys(Configuration, ("coordination", "local")) == ("path",)
     assert known_keys(Configuration, ("groups", "any", "witnesses", 0)) == ()

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
+from pathlib import Path
 from typing import Annotated
 
 import typer
 
 from agent.cli.api_client import ApiClient
+from agent.cli.defaults import DEFAULT_FILE, TOKEN_VARIABLE
 from agent.cli.errors import NoAgentReachable, Refused
 from agent.cli.options import ClientOptions, Output, client_command, echo, echo_json, require_known
 from agent.configuration.model import Configuration
@@ -18,14 +21,24 @@ from agent.decision.findings import Finding, FindingState, Source
 from agent.decision.severity import Severity
 from agent.preconditions.catalogue import applicable, by_result_name
 from agent.preconditions.definition import Precondition
+from agent.preconditions.definitions.advice import agents_respond
+from agent.preconditions.definitions.postgres_container import single_container
 from agent.preconditions.testing import run_once
 from agent.reporting.findings import merged
+from agent.reporting.remedies import runs_in_container
 from agent.reporting.status import EXIT_CODES, Level, StatusDocument, from_json
+from agent.setup.compose.group import Adoption
+from agent.setup.compose.override import MOUNT_POINT, SIDECAR
+from agent.setup.compose.stack import read_adoption
 from agent.toolkit.clock import SystemClock
+from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.text import pluralise
 
 MAX_PARALLEL_REQUESTS = 16
 NOTE_LABELS: Mapping[str, str] = {FindingState.ACCEPTED: "accepted", FindingState.FAILED: "suggestion"}
+STACK_FILE = Path("quorate/quorate.yaml")
+"""Where `init` writes the configuration of a Compose stack."""
+DOCTOR_IN_STACK = f"docker compose exec {SIDECAR} quorate doctor"
 
 app = typer.Typer()
 
@@ -56,7 +69,7 @@ def doctor(
 
     Examines the configuration, every agent and the coordinator, and changes nothing. Each finding has its consequence and its remedy. The
     exit code is 0 without findings, 1 with warnings, and 2 if a finding is critical. What is accepted, could not be tested or is only a
-    suggestion is listed, but does not count.
+    suggestion is listed, but does not count. In the directory of a Compose stack, it reports a failover group that should be converted.
 
     Example: quorate doctor --ignore async_durability
     """
@@ -64,9 +77,7 @@ def doctor(
     ignored = set(ignore or ())
     for topic in ignored:
         require_known("topic", topic, sorted({*definitions, *(entry.topic for entry in definitions.values() if entry.topic)}))
-    configuration = options.configuration()
-    statuses = None if offline else _statuses(configuration, options.client(configuration))
-    results = (*asyncio.run(_own_results(configuration, statuses)), *_reported_results(statuses or {}))
+    results = _results(options, offline=offline)
     listed = [finding for finding in _findings(results, definitions) if not ignored & {finding.topic, finding.name}]
     suggestions = {name for name, entry in definitions.items() if entry.in_doctor is Severity.INFO}
     notes = [finding for finding in listed if finding.state != FindingState.FAILED or finding.name in suggestions]
@@ -78,6 +89,55 @@ def doctor(
             echo(line)
     if findings:
         raise typer.Exit(EXIT_CODES[Level.BAD if findings[0].is_critical else Level.FAIR])
+
+
+def _results(options: ClientOptions, *, offline: bool) -> tuple[Finding, ...]:
+    """Return all results. On a Docker host, an older stack's file and agents are examined only with --offline or a token."""
+    is_default = options.config == DEFAULT_FILE
+    has_own_file = is_default and os.path.lexists(DEFAULT_FILE)
+    stack_file = STACK_FILE if is_default else options.config
+    adoption = _adoption_on_docker_host(stack_file)
+    if adoption is None:
+        return _examined(options, offline=offline)
+    if not adoption.has_sidecars:
+        if is_default and not has_own_file:
+            raise ConfigurationError((f"this directory has a Compose stack. Run: {DOCTOR_IN_STACK}",))
+        return _examined(options, offline=offline)
+    advice = _conversion_advice(adoption)
+    if has_own_file:
+        return advice, *_examined(options, offline=offline)
+    if offline or options.token_file is not None or os.environ.get(TOKEN_VARIABLE):
+        return advice, *_examined(replace(options, config=stack_file), offline=offline)
+    sentence = f"the other checks run in the stack: {DOCTOR_IN_STACK}"
+    return advice, Finding(
+        agents_respond.name, "", FindingState.UNKNOWN, Severity.INFO, sentence=sentence, remedy=f"Run: {DOCTOR_IN_STACK}"
+    )
+
+
+def _adoption_on_docker_host(file: Path) -> Adoption | None:
+    """Return the failover group of the Compose stack that has this configuration file, or None in the stack's own containers."""
+    is_in_stack = runs_in_container(os.environ) or file.parent == Path(MOUNT_POINT)  # `exec` does not run the image's entry point
+    return None if is_in_stack or not os.access(file, os.F_OK) else read_adoption(file)
+
+
+def _conversion_advice(adoption: Adoption) -> Finding:
+    """Return the advice for a stack of 0.2.0 to 0.5.0, whose own agents are too old to give it."""
+    return Finding(
+        single_container.name,
+        "",
+        FindingState.FAILED,
+        single_container.severity,
+        adoption.group,
+        sentence="each member is two containers",
+        consequence=single_container.consequence,
+        remedy="Run `quorate init --from compose.yaml --apply` in the stack's directory (docs/compose.md#convert-an-older-group)",
+    )
+
+
+def _examined(options: ClientOptions, *, offline: bool) -> tuple[Finding, ...]:
+    configuration = options.configuration()
+    statuses = None if offline else _statuses(configuration, options.client(configuration))
+    return *asyncio.run(_own_results(configuration, statuses)), *_reported_results(statuses or {})
 
 
 def _lines(findings: list[Entry], notes: list[Entry], *, offline: bool) -> Iterator[str]:

@@ -49,6 +49,7 @@ class Adoption:
     is_leaving: bool = False
     """The way back has begun, and the first member is known to have all data."""
     coordinator: str = "consul"
+    has_sidecars: bool = True
 
     @property
     def servers(self) -> dict[str, int]:

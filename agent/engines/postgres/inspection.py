@@ -20,6 +20,7 @@ from actions.instance_process import runs_old_binary
 from actions.postgres.archive import START_RESTORE_TIMEOUT_S, configured_restore_command, latest_timeline
 from actions.postgres.files import renew_passfile
 from actions.postgres.instance import PostgresInstance, Upstream
+from actions.postgres.offline import read_setting
 from actions.postgres.session import PostgresSession, error_summary
 from actions.postgres.slots import drop_slots_of_former_members, maintain_kept_slots
 from agent.decision.findings import MAX_PUBLISHED, STARTING, Finding, Source, fault
@@ -180,9 +181,16 @@ class Inspection:
                 self.inventory = replace(inventory, settings_warning=self.inventory.settings_warning)
 
     async def _read_inventory(self, connection: Connection, facts: PostgresFacts) -> Inventory:
-        inventory = await read_inventory(connection, TIMEOUT_S, self._reader.minimum_settings if facts.in_recovery else None)
+        read_minimums = self._reader.minimum_settings if facts.in_recovery else None
+        inventory = await read_inventory(connection, TIMEOUT_S, read_minimums, self._next_value)
         has_old_binary = await in_thread(runs_old_binary, self._reader.server.main_pid(), (self._instance.bin_dir or Path()) / "postgres")
         return replace(inventory, has_old_binary=has_old_binary, has_fallen_back=bool(await self._settings.start_failure()))
+
+    async def _next_value(self, name: str) -> str:
+        """Return the value of a setting at the next start, or "" if the files have an error."""
+        with contextlib.suppress(ActionError):
+            return await read_setting(self._instance, name)
+        return ""
 
     async def _check_archive(self, facts: PostgresFacts) -> list[Finding]:
         """Check that the WAL archive responds, and record its latest timeline."""

@@ -22,6 +22,7 @@ from checks.postgres.client import Connection
 from checks.postgres.facts import query_json
 
 MinimumsReader = Callable[[], Awaitable[Mapping[str, int]]]
+SettingReader = Callable[[str], Awaitable[str]]
 MAX_SLOTS = 20
 MAX_PENDING = 20
 MAX_RULES = 50
@@ -64,6 +65,7 @@ WHERE pending_restart AND source <> 'configuration file' AND NOT EXISTS (
   SELECT FROM pg_file_settings AS file WHERE lower(file.name) = lower(own.name)
     AND ((own.name, own.source) <> ('cluster_name', 'command line') OR file.sourcefile ~ '[.]quorate[.]conf$'))
 """
+_ON_THE_COMMAND_LINE = "SELECT coalesce(json_object_agg(name, setting), '{}')::text FROM pg_settings WHERE source = 'command line'"
 # Each setting that is not at its default, whether it is text, and whether it comes from quorate.yaml. The agent's session and its start
 # without the archive hide some of the server's values, so those are taken from the files.
 _SETTINGS = """
@@ -88,14 +90,18 @@ FROM pg_settings AS own WHERE name IN ({", ".join(f"'{name}'" for name in MINIMU
 """  # noqa: S608 - made of constants
 _MINIMUMS = TypeAdapter(list[tuple[str, int, bool, int]])
 _NAMES = TypeAdapter(list[str])
+_VALUES_BY_NAME = TypeAdapter(dict[str, str])
 _VALUES = TypeAdapter(list[tuple[str, str, bool, bool]])
 _SLOTS_AND_RULES = TypeAdapter(tuple[list[tuple[str, bool]], list[tuple[int, str, str, bool, bool]], int])
 
 
-async def read_inventory(connection: Connection, timeout_s: float, read_minimums: MinimumsReader | None = None) -> Inventory:
+async def read_inventory(
+    connection: Connection, timeout_s: float, read_minimums: MinimumsReader | None = None, read_next: SettingReader | None = None
+) -> Inventory:
     """Read the server's replication slots, pg_hba.conf rules and settings. Raises ProbeFailed.
 
-    On a standby, `read_minimums` returns the values below which it cannot start.
+    On a standby, `read_minimums` returns the values below which it cannot start. `read_next` returns the value that a setting has at the
+    next start, for which the files do not suffice if the server is always started with options, as in a container.
     """
     slots, rows, version = await query_json(connection, _INVENTORY, timeout_s, "Postgres", _SLOTS_AND_RULES)
     rules = [(line, text) for line, text, *_ in rows]
@@ -107,9 +113,14 @@ async def read_inventory(connection: Connection, timeout_s: float, read_minimums
     if pending:
         unchanged = await query_json(connection, _UNCHANGED_BY_A_RESTART, timeout_s, "Postgres", _NAMES)
         pending = [name for name in pending if name not in unchanged]
+    options = {} if read_next is None else await query_json(connection, _ON_THE_COMMAND_LINE, timeout_s, "Postgres", _VALUES_BY_NAME)
+    asked = [name for name in options if name in pending or name in MINIMUM_SETTING_LABELS]
+    upcoming = {} if read_next is None else {name: await read_next(name) for name in asked}
+    pending = [name for name in pending if name not in upcoming or upcoming[name] != options[name]]
     values = await query_json(connection, with_server_values(_SETTINGS, version), timeout_s, "Postgres", _VALUES)
     lowered = []
-    for name, running, is_raised, configured in await query_json(connection, _MINIMUM_SETTINGS, timeout_s, "Postgres", _MINIMUMS):
+    for name, running, is_raised, in_files in await query_json(connection, _MINIMUM_SETTINGS, timeout_s, "Postgres", _MINIMUMS):
+        configured = int(upcoming[name]) if upcoming.get(name, "").isdigit() else in_files
         if is_raised:  # Postgres does not flag it, because the command line overrides the files
             minimum = 0 if read_minimums is None else (await read_minimums()).get(name, running)
             pending = [other for other in pending if other != name] + ([name] if max(configured, minimum) != running else [])

@@ -7,7 +7,7 @@ import os
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 from agent.configuration.loader import format_problems, read_text
 from agent.configuration.parsing.document import Tree, UnreadableDocument, read_document, read_foreign_document
@@ -340,7 +340,7 @@ def read_answers(path: Path) -> Keys:
         raise ConfigurationError(format_problems(str(path), document, document.problems))
     if (path_in_file := next(_non_mapping_paths(document.values, ANSWER_SECTIONS), None)) is not None:
         raise ConfigurationError((f"{path}: {path_in_file or 'the file'}: expected keys and values, as in quorate.yaml",))
-    return document.values  # type: ignore[return-value]  # a tree of strings, numbers, lists and mappings
+    return cast("Keys", document.values)  # a tree of strings, numbers, lists and mappings
 
 
 def _non_mapping_paths(value: object, shape: Mapping[str, Any], path: str = "") -> Iterator[str]:

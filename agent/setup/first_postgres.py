@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import os
 import shutil
-from collections.abc import Callable, Collection, Mapping
+import subprocess
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -12,7 +13,9 @@ import psycopg
 
 from actions.base import ActionError
 from actions.postgres.commands import run
+from actions.postgres.files import AUTO_CONF, setting_line
 from actions.postgres.instance import PostgresInstance
+from actions.postgres.managed_files import read_text, rewrite
 from actions.postgres.misplaced_data import is_cluster, refuse_nearby_cluster
 from agent.configuration.engine_section import postgres_of
 from agent.configuration.model import Configuration, Group
@@ -21,6 +24,7 @@ from agent.coordination.values import ConsentValue, decode
 from agent.decision.lease import bootstrap_key, group_prefix, lease_key
 from agent.decision.transaction import Entry
 from agent.engines.instances import login_of
+from agent.engines.postgres.root_commands import with_owner
 from agent.engines.postgres.settings import instance_and_upstreams
 from agent.node.wiring import open_coordinator
 from agent.setup import postgres_roles
@@ -30,9 +34,12 @@ from agent.toolkit.files import sync_directory
 from agent.toolkit.polling import Polling
 from agent.toolkit.system.mounts import missing_mount
 from agent.toolkit.threads import in_thread
+from agent.toolkit.units import format_duration
 from agent.watchdog.process import kill_tree
 
 TIMEOUT_S = 300
+COMMAND_TIMEOUT_S = 86400
+"""The scripts of a container image may load a large dump."""
 POLL_INTERVAL_S = 0.5
 REQUEST_TIMEOUT_S = 10
 SETTINGS = """
@@ -48,8 +55,8 @@ host   replication  all  all  scram-sha-256
 """
 
 
-async def create(configuration: Configuration, group: str, node: str, report: Callable[[str], None]) -> str:
-    """Create the database if this is the group's first member and no member has data.
+async def create(configuration: Configuration, group: str, node: str, report: Callable[[str], None], command: Sequence[str] = ()) -> str:
+    """Create the database if this is the group's first member and no member has data. A `command` takes the place of initdb.
 
     Return a message that says what was done, or why nothing was. Raises QuorateError.
     """
@@ -68,7 +75,7 @@ async def create(configuration: Configuration, group: str, node: str, report: Ca
         refuse_nearby_cluster(instance.data_dir, _data_dirs(configuration))
         if node != first:
             return f"nothing to create on {node}; {first} creates the first database, and {node} takes a base backup from the primary"
-        if instance.config_file is not None or os.geteuid() == 0:
+        if not command and (instance.config_file is not None or os.geteuid() == 0):
             raise UsageError(
                 "the database can only be created by the Postgres system user, with its configuration in data_dir; on Debian, use "
                 "pg_createcluster"
@@ -77,7 +84,7 @@ async def create(configuration: Configuration, group: str, node: str, report: Ca
             configuration, group, lambda entries: reason_group_is_not_new(entries, group, upstreams), report
         ):
             return f"nothing to create because {reason}; {node} takes a base backup from the primary"
-        await _create_cluster(instance, postgres_of(section, node))
+        await _create_cluster(with_owner(instance), postgres_of(section, node), command)
     except (ActionError, OSError, psycopg.Error) as error:
         raise QuorateError(f"cannot create a database in {instance.data_dir}: {' '.join(str(error).split())}") from None
     return f"created a database with quorate's roles in {instance.data_dir}"
@@ -129,7 +136,7 @@ async def poll_coordinator(
     raise CoordinationError(f"no database was created within {TIMEOUT_S} s: {last_error}")
 
 
-async def _create_cluster(final: PostgresInstance, section: Postgres) -> None:
+async def _create_cluster(final: PostgresInstance, section: Postgres, command: Sequence[str]) -> None:
     """Create the cluster in a staging directory next to data_dir, without a TCP listener, and rename it when it is complete."""
     if final.data_dir.exists() and any(final.data_dir.iterdir()):
         raise ActionError("the directory has no database, but is not empty. Empty it, or use a subdirectory as data_dir")
@@ -138,15 +145,10 @@ async def _create_cluster(final: PostgresInstance, section: Postgres) -> None:
     data_dir_args = ("-D", str(staging_dir))
     await in_thread(kill_tree, str(staging_dir), os.geteuid(), REQUEST_TIMEOUT_S)  # left over from an interrupted run
     shutil.rmtree(staging_dir, ignore_errors=True)
-    await _run(
-        instance, "initdb", *data_dir_args, "-U", instance.admin.user, "-A", "trust", "-E", "UTF8", "--locale=C.UTF-8", "--data-checksums"
-    )
-    with (staging_dir / "postgresql.conf").open("a", encoding="utf-8") as file:
-        file.write(SETTINGS.format(port=instance.port, sockets=str(instance.socket_dir).replace("'", "''")))
-    (staging_dir / "pg_hba.conf").write_text(PG_HBA, encoding="utf-8")
+    await (in_thread(_initialise_with, command, instance, section) if command else _initialise(instance))
     await _run(instance, "pg_ctl", "start", "-w", *data_dir_args, "-l", str(instance.log_file), "-o", "-c listen_addresses=")
     try:
-        await in_thread(_create_roles, instance, section)
+        await in_thread(_create_roles, instance, section, keeps_superuser=bool(command))
     finally:
         await _run(instance, "pg_ctl", "stop", "-w", *data_dir_args)
     await _run(instance, "initdb", "--sync-only", *data_dir_args)
@@ -155,9 +157,35 @@ async def _create_cluster(final: PostgresInstance, section: Postgres) -> None:
     await _run(final, "pg_controldata", "-D", str(final.data_dir))
 
 
-def _create_roles(instance: PostgresInstance, section: Postgres) -> None:
+async def _initialise(instance: PostgresInstance) -> None:
+    options = ("-U", instance.admin.user, "-A", "trust", "-E", "UTF8", "--locale=C.UTF-8", "--data-checksums")
+    await _run(instance, "initdb", "-D", str(instance.data_dir), *options)
+    with (instance.data_dir / "postgresql.conf").open("a", encoding="utf-8") as file:
+        file.write(SETTINGS.format(port=instance.port, sockets=str(instance.socket_dir).replace("'", "''")))
+    (instance.data_dir / "pg_hba.conf").write_text(PG_HBA, encoding="utf-8")
+
+
+def _initialise_with(command: Sequence[str], instance: PostgresInstance, section: Postgres) -> None:
+    """Let the command create the cluster in PGDATA, and add what replication and pg_rewind need."""
+    data_dir = instance.data_dir
+    try:
+        environment = os.environ | {"PGDATA": str(data_dir)}
+        code = subprocess.run(command, env=environment, stdin=subprocess.DEVNULL, timeout=COMMAND_TIMEOUT_S, check=False).returncode
+    except subprocess.TimeoutExpired:
+        raise ActionError(f"the command did not finish within {format_duration(COMMAND_TIMEOUT_S)}") from None
+    if code != 0 or not is_cluster(data_dir):
+        raise ActionError(f"the command exited with code {code}" if code else "the command created no cluster in PGDATA")
+    logins = ((getattr(section, key), options) for key, (options, _) in postgres_roles.PRIVILEGES.items())
+    roles = [postgres_roles.Role(login.user, Path(), options) for login, options in logins if login is not None]
+    entries = postgres_roles.pg_hba_entries(roles, instance.database, ("0.0.0.0/0", "::/0"))
+    rewrite(data_dir / "pg_hba.conf", postgres_roles.with_pg_hba_entries(read_text(data_dir / "pg_hba.conf"), entries))
+    rewrite(data_dir / AUTO_CONF, f"{read_text(data_dir / AUTO_CONF)}{setting_line('wal_log_hints', 'on')}\n")
+
+
+def _create_roles(instance: PostgresInstance, section: Postgres, *, keeps_superuser: bool) -> None:
     with psycopg.connect(instance.local_conninfo, autocommit=True, client_encoding="UTF8", connect_timeout=REQUEST_TIMEOUT_S) as connection:
-        postgres_roles.create_or_update_role(connection, instance.admin, "LOGIN", ())
+        if not keeps_superuser:
+            postgres_roles.create_or_update_role(connection, instance.admin, "LOGIN", ())
         for key, privileges in postgres_roles.PRIVILEGES.items():
             if (login := getattr(section, key)) is not None:
                 postgres_roles.create_or_update_role(connection, login_of(login), *privileges)

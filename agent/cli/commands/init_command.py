@@ -52,9 +52,10 @@ FAILOVER_HELP = "Turn this Postgres service of the Compose file into a failover 
 NO_FAILOVER_HELP = "Return the Compose file's failover group to a single server."
 PROJECT_NAME_HELP = "The Compose project's name, as for docker compose."
 ENV_FILE_HELP = "An environment file of the Compose project, as for docker compose. Repeatable."
-APPLY_HELP = "Create the roles and pg_hba.conf entries in the local PostgreSQL, or carry out --failover or --no-failover."
+APPLY_HELP = "Create the roles and pg_hba.conf entries in the local PostgreSQL, or add, convert or remove a Compose project's group."
 CLIENT_HELP = "The connection that applications use: a libpq connection string, a Redis HOST[:PORT], or a service's URL."
 CLIENT_PASSWORD_HELP = "File with the password for --client."  # noqa: S105 - a help text
+COMMAND_HELP = "A command that creates the cluster in $PGDATA in place of initdb, such as the entry point of a container image."
 ANSWERS_HELP = "A partial quorate.yaml. Its values override detected values."
 
 
@@ -147,6 +148,7 @@ def init(
 @app.command()
 def create(
     group: GroupArgument,
+    command: Annotated[list[str] | None, typer.Argument(metavar="[-- COMMAND...]", help=COMMAND_HELP, show_default=False)] = None,
     config: ConfigOption = DEFAULT_FILE,
     node: NodeOption = None,
     *,
@@ -178,11 +180,13 @@ def create(
 
     if not from_backup and (is_copy or any(option is not None for option in (to, repo, timeline, backup))):
         raise UsageError("--copy, --to, --repo, --timeline and --backup apply only with --from-backup")
+    if from_backup and command:
+        raise UsageError("--from-backup cannot be combined with a command")
     configuration = load_configuration(config)
     require_known("group", group, configuration.groups)
     name = local_node(configuration, node)
     if not from_backup:
-        echo(asyncio.run(first_postgres.create(seen_from(configuration, name), group, name, echo_stderr)))
+        echo(asyncio.run(first_postgres.create(seen_from(configuration, name), group, name, echo_stderr, command or ())))
         return
     from agent.setup.from_backup import Request  # noqa: PLC0415 - slow, and not always needed
 

@@ -167,7 +167,7 @@ def watchdog_privileges(context: Context) -> Iterator[Observation]:
 
 @_in_status(
     consequence="a busy server can delay its lease renewals, and cause a failover",
-    remedy="Restart it with Nice=-20 and LimitNICE=-20 in its unit, or the ulimit nice=40 in its container (docs/operations.md#overload)",
+    remedy="Restart it with Nice=-20 and LimitNICE=-20 in its unit, or CAP_SYS_NICE in its container (docs/operations.md#overload)",
 )
 def agent_priority(context: Context) -> Iterator[Observation]:
     """An agent that shares its control group with a server has a [raised priority](operations.md#overload)."""

@@ -1,4 +1,4 @@
-# Three Postgres servers with quorate sidecars, three Consul servers, HAProxy, Prometheus and Alertmanager. See docs/compose.md.
+# Three Postgres members, three Consul servers, HAProxy, Prometheus and Alertmanager. See docs/compose.md.
 # Everything runs on one Docker host, so it survives the loss of any container, but not of the host.
 name: quorate
 
@@ -8,61 +8,52 @@ x-consul: &consul
   user: consul
   restart: unless-stopped
 
-# Each data volume is mounted twice. A new volume takes its owner from the image's directory, and from Postgres 18 on the image has only
-# the outer one. The inner mount keeps the paths the same for all versions.
-x-postgres: &postgres
-  image: ${POSTGRES_IMAGE:-postgres:17-bookworm}
-  entrypoint: [bash, /quorate-database]
-  user: "999:999"
-  environment: {PGDATA: /var/lib/postgresql/data/main}
-  shm_size: 256m
-  stop_grace_period: 1m
-  restart: unless-stopped
-
-x-quorate: &quorate
-  image: ${QUORATE_IMAGE:-quorate:local}
+x-image: &image               # Postgres with quorate added
+  image: ${MEMBER_IMAGE:-quorate-postgres:local}
   pull_policy: never
 
-x-sidecar: &sidecar
-  <<: *quorate
-  command: [sidecar, pg-main]
-  user: root                  # only to pass NET_ADMIN on for the kernel fence; the agent and watchdog run as 999
+# Each data volume is mounted twice, because the image has its own volume at the outer path from Postgres 18 on, and at the inner one before.
+x-member: &member
+  <<: *image
+  command: [member, pg-main]
+  user: root                  # only to prepare the container; the agent, the watchdog and Postgres run as postgres
   cap_drop: [ALL]
-  cap_add: [NET_ADMIN, SETUID, SETGID, DAC_OVERRIDE]   # the last one lets `docker compose exec` read the token
+  cap_add: [CHOWN, DAC_OVERRIDE, FOWNER, IPC_LOCK, KILL, NET_ADMIN, SETGID, SETUID, SYS_NICE, SYS_PTRACE]
   environment:
     NET: ${NET:-192.0.2}
+    PGDATA: /var/lib/postgresql/data/main
+    POSTGRES_PASSWORD_FILE: /etc/quorate/secrets/admin.password
     QUORATE_TOKEN_FILE: /etc/quorate/secrets/operator.token
-  volumes:
-    - ./config/compose/quorate.yaml:/etc/quorate/quorate.yaml:ro
-    - secrets:/etc/quorate/secrets:ro
   depends_on:
     secrets: {condition: service_completed_successfully}
     consul1: {condition: service_started}
     consul2: {condition: service_started}
     consul3: {condition: service_started}
+  shm_size: 256m
   stop_grace_period: 1m
   restart: unless-stopped
 
 services:
   secrets:                    # generates passwords, keys and tokens once, then exits
-    <<: *quorate
+    <<: *image
     build:
       context: .
-      args: {PYTHON_IMAGE: "${PYTHON_IMAGE:-python:3.11-slim-bookworm}"}
+      args:
+        PYTHON_IMAGE: ${PYTHON_IMAGE:-python:3.11-slim-bookworm}
+        BASE_IMAGE: ${POSTGRES_IMAGE:-postgres:17-bookworm}
     command: [secrets]
     network_mode: none
     volumes: ["secrets:/etc/quorate/secrets"]
 
   pg1:
-    <<: *postgres
+    <<: *member
     hostname: pg1
     networks: {default: {ipv4_address: "${NET:-192.0.2}.11"}}
     volumes:
       - pg1:/var/lib/postgresql
       - pg1:/var/lib/postgresql/data
-      - pg1-run:/run/postgresql
-      - ./config/container/quorate-database:/quorate-database:ro
-  quorate1: {<<: *sidecar, pid: "service:pg1", network_mode: "service:pg1", volumes_from: [pg1]}
+      - ./config/compose/quorate.yaml:/etc/quorate/quorate.yaml:ro
+      - secrets:/etc/quorate/secrets:ro
   consul1:
     <<: *consul
     hostname: consul1
@@ -70,15 +61,14 @@ services:
     volumes: ["consul1:/consul/data", "./config/compose/consul.hcl:/etc/consul.hcl:ro"]
 
   pg2:
-    <<: *postgres
+    <<: *member
     hostname: pg2
     networks: {default: {ipv4_address: "${NET:-192.0.2}.12"}}
     volumes:
       - pg2:/var/lib/postgresql
       - pg2:/var/lib/postgresql/data
-      - pg2-run:/run/postgresql
-      - ./config/container/quorate-database:/quorate-database:ro
-  quorate2: {<<: *sidecar, pid: "service:pg2", network_mode: "service:pg2", volumes_from: [pg2]}
+      - ./config/compose/quorate.yaml:/etc/quorate/quorate.yaml:ro
+      - secrets:/etc/quorate/secrets:ro
   consul2:
     <<: *consul
     hostname: consul2
@@ -86,15 +76,14 @@ services:
     volumes: ["consul2:/consul/data", "./config/compose/consul.hcl:/etc/consul.hcl:ro"]
 
   pg3:
-    <<: *postgres
+    <<: *member
     hostname: pg3
     networks: {default: {ipv4_address: "${NET:-192.0.2}.13"}}
     volumes:
       - pg3:/var/lib/postgresql
       - pg3:/var/lib/postgresql/data
-      - pg3-run:/run/postgresql
-      - ./config/container/quorate-database:/quorate-database:ro
-  quorate3: {<<: *sidecar, pid: "service:pg3", network_mode: "service:pg3", volumes_from: [pg3]}
+      - ./config/compose/quorate.yaml:/etc/quorate/quorate.yaml:ro
+      - secrets:/etc/quorate/secrets:ro
   consul3:
     <<: *consul
     hostname: consul3
@@ -132,4 +121,4 @@ networks:
     ipam:
       config: [{subnet: "${NET:-192.0.2}.0/24", ip_range: "${NET:-192.0.2}.128/25", gateway: "${NET:-192.0.2}.1"}]
 
-volumes: {secrets: {}, pg1: {}, pg2: {}, pg3: {}, pg1-run: {}, pg2-run: {}, pg3-run: {}, consul1: {}, consul2: {}, consul3: {}}
+volumes: {secrets: {}, pg1: {}, pg2: {}, pg3: {}, consul1: {}, consul2: {}, consul3: {}}

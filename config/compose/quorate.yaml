@@ -1,5 +1,5 @@
 # yaml-language-server: $schema=../schema.json
-# The sidecars of compose.yaml. Each takes its node name from the host name of its database container.
+# The members of compose.yaml. Each takes its node name from the host name of its container.
 state_dir: /var/lib/postgresql/data/quorate   # on the database volume, so that state and data stay together
 coordination:
   consul:
@@ -24,7 +24,7 @@ groups:
     durability: sync
     postgres:
       data_dir: /var/lib/postgresql/data/main
-      bin_dir: /opt/quorate/database          # these programs run in the database's container
+      bin_dir: /opt/quorate/member            # the image's programs, with the options of the service's command
       socket_dir: /run/postgresql
       admin: {user: postgres, password_file: /etc/quorate/secrets/admin.password}
       monitor: {user: quorate, password_file: /etc/quorate/secrets/monitor.password}

@@ -1,33 +1,46 @@
 """The files that turn a Compose Postgres into a failover group on the same Docker host. Pure.
 
-The original service becomes HAProxy, and keeps its name, networks and ports, so that no application changes. Its volume goes to the first
-of two members, which inherit everything else from the original service. The monitoring sidecar is the witness.
+Each member extends the original service, so it runs the user's image, to which a volume adds /opt/quorate. The first one has the original
+data. The original service keeps its image, name, networks and ports, and runs HAProxy. The monitoring sidecar is the witness.
+
+Dependencies point from the original service to the members, and on to the witness and the coordinator, so that whatever starts the database
+starts all of them. No container shares a namespace with another, so Docker can restart each alone, in any order.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass
+import shlex
+from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
 
 from agent.setup import etcd_server
 from agent.setup.compose.interpolation import escape
 from agent.setup.compose.override import API_PORT, SECRETS_DIR, SIDECAR, Definition, Layout, Replace, agent_service
-from agent.setup.compose.project import Service
+from agent.setup.compose.project import Service, is_true, mapping, words
 from agent.setup.import_result import Keys, to_name
-from agent.setup.own_files import MARKER
 
 NETWORK = "quorate"
 ROLES = {"monitor": "quorate", "replication": "quorate_replication", "rewind": "quorate_rewind"}
 CLIENT_PORTS = {"consul": 8500, "etcd": etcd_server.CLIENT_PORT}
 WITNESS_OCTET = 10
 PROXY_HEALTH_PORT = 8404
-PROXY_KEEPS = frozenset({"container_name", "depends_on", "expose", "hostname", "labels", "logging", "networks", "ports", "profiles"})
-"""The keys of the original service that stay with the proxy. Except for `logging` and `profiles`, the members do not inherit them."""
-MEMBER_DROPS = (PROXY_KEEPS - {"logging", "profiles"}) | {"command"}
-_PROXY_HEALTHCHECK = (
-    f"exec 3<>/dev/tcp/127.0.0.1/{PROXY_HEALTH_PORT} && printf 'HEAD / HTTP/1.0\\r\\n\\r\\n' >&3 && head -n 1 <&3 | grep -q ' 200 '"
-)
+MEMBER_DROPS = frozenset({"container_name", "depends_on", "expose", "hostname", "labels", "mac_address", "networks", "ports"})
+"""The keys of the original service that stay with the proxy. The members inherit all others."""
+UPDATER_LABELS = ("com.centurylinklabs.watchtower.", "diun.", "wud.")
+"""The members need these too, or an image updater would replace a database that was excluded."""
+BIN_DIR = "/opt/quorate/member"
+SIDECAR_BIN_DIR = "/opt/quorate/database"
+SOCKET_DIRS = ("/run/postgresql", "/var/run/postgresql")
+ENTRY_POINT = "/opt/quorate/bin/quorate-container"
+
+
+@dataclass(frozen=True, slots=True)
+class ImageDefaults:
+    """How the Postgres image starts, unless the Compose file says otherwise."""
+
+    entry_point: tuple[str, ...] = ("docker-entrypoint.sh",)
+    command: tuple[str, ...] = ("postgres",)
+    user: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +62,14 @@ class Adoption:
     is_leaving: bool = False
     """The way back has begun, and the first member is known to have all data."""
     coordinator: str = "consul"
+    is_joining: bool = False
+    """The group's files may have been written, but it has not been seen to accept writes."""
+    image: ImageDefaults = ImageDefaults()
+    trusts_loopback: bool = False
+    """pg_hba.conf asks for no password from 127.0.0.1."""
+    kept_slots: tuple[str, ...] = ()
     has_sidecars: bool = True
+    """Each member is two containers, as up to release 0.5.0."""
 
     @property
     def servers(self) -> dict[str, int]:
@@ -71,32 +91,41 @@ class Adoption:
         return f"{self.original_data_dir}/main"
 
     @property
-    def mover(self) -> str:
-        """The service that moves the data into `data_dir`, or back."""
-        return f"{self.group}-prepare"
-
-    @property
     def relative_dir(self) -> PurePosixPath:
         return PurePosixPath(self.original_data_dir).relative_to(self.mount_target)
 
     @property
+    def state_volumes(self) -> tuple[str, ...]:
+        """The volumes that the group adds, and that must last as long as the original data."""
+        return (f"{self.members[1]}-data", *(f"{member}-state" for member in self.members), f"{self.group}-witness-state", *self.servers)
+
+    @property
     def volumes(self) -> tuple[str, ...]:
         """The volumes that the group adds."""
-        per_member = (f"{member}-{purpose}" for member in self.members for purpose in ("run", "state"))
-        return (f"{self.members[1]}-data", *per_member, f"{self.group}-witness-state", *self.servers)
+        return (*self.state_volumes, *(f"{member}-run" for member in self.members))
 
     @property
     def services(self) -> tuple[str, ...]:
         """The services that the group adds."""
-        return (*self.members, *map(sidecar_of, self.members), self.mover, *self.servers)
+        return (*self.members, *self.servers)
+
+    @property
+    def retired_services(self) -> tuple[str, ...]:
+        """The additional services of a group that has sidecars."""
+        return (*(f"{member}-quorate" for member in self.members), f"{self.group}-prepare")
 
     def address(self, node: str) -> str:
         octets = {SIDECAR: WITNESS_OCTET, self.members[0]: 11, self.members[1]: 12, **self.servers}
         return f"{self.network}.{octets[node]}"
 
 
-def sidecar_of(member: str) -> str:
-    return f"{member}-quorate"
+@dataclass(frozen=True, slots=True)
+class Origin:
+    """The user's service. `file` defines it, and `data_source` is its volume, both as they are written in a Compose file."""
+
+    service: Service
+    file: str
+    data_source: str
 
 
 def configuration_keys(adoption: Adoption) -> Keys:
@@ -104,13 +133,15 @@ def configuration_keys(adoption: Adoption) -> Keys:
     postgres: Keys = {
         "data_dir": escape(adoption.data_dir),
         "port": adoption.port,
-        "bin_dir": "/opt/quorate/database",
-        "socket_dir": "/run/postgresql",
+        "bin_dir": BIN_DIR,
+        "socket_dir": SOCKET_DIRS[0],
         "admin": {"user": escape(adoption.superuser)},
         **{key: {"user": user, "password_file": f"{SECRETS_DIR}/{key}.password"} for key, user in ROLES.items()},
     }
     if adoption.config_file:
         postgres["config_file"] = escape(adoption.config_file)
+    if adoption.kept_slots:
+        postgres["keep_slots"] = list(adoption.kept_slots)
     nodes: Keys = {
         node: {"address": adoption.address(node), "api": f"{adoption.address(node)}:{API_PORT}", "listen": f"0.0.0.0:{API_PORT}"}
         for node in (SIDECAR, *adoption.members)
@@ -126,14 +157,21 @@ def configuration_keys(adoption: Adoption) -> Keys:
     }
 
 
-def group_services(adoption: Adoption, original: Service, compose_file: str, layout: Layout, data_source: str) -> dict[str, Definition]:
-    """Return the services of the override file. `data_source` is the original volume, as it is written in a Compose file."""
-    sources = dict(zip(adoption.members, (data_source, adoption.volumes[0]), strict=True))
-    services = {adoption.service: _proxy(original, layout), adoption.mover: _mover(adoption, layout, sources)}
-    for member, source in sources.items():
-        services[member] = _member(adoption, original, compose_file, layout, member, source)
-        services[sidecar_of(member)] = _member_sidecar(adoption, layout, member)
+def group_services(adoption: Adoption, origin: Origin, layout: Layout, sidecar: Definition) -> dict[str, Definition]:
+    """Return all services of the override file. `sidecar` is the monitoring sidecar, which becomes the witness."""
+    services = {SIDECAR: _witness(adoption, layout, sidecar), adoption.service: _proxy(adoption, origin, layout)}
+    services |= {member: _member(adoption, origin, layout, member) for member in adoption.members}
     return services | {name: _coordinator_server(adoption, layout, name) for name in adoption.servers}
+
+
+def rehearsal_services(adoption: Adoption, origin: Origin, layout: Layout, sidecar: Definition) -> dict[str, Definition]:
+    """Return services that build the image and test whether the first member could start, without anything of a running group."""
+    builder = {key: value for key, value in _witness(adoption, layout, sidecar).items() if key in ("image", "pull_policy", "build")}
+    member = _member(adoption, origin, layout, adoption.members[0])
+    member["environment"]["QUORATE_REHEARSAL"] = "yes"
+    member["volumes"] = [volume for volume in member["volumes"] if not str(volume).startswith(f"{adoption.members[0]}-")]
+    member |= {"networks": Replace({name: {} for name in origin.service.networks}), "depends_on": Replace()}
+    return {SIDECAR: builder | {"volumes": [_programs(layout)], "network_mode": "none"}, adoption.members[0]: member}
 
 
 def network_definition(adoption: Adoption) -> Definition:
@@ -142,73 +180,89 @@ def network_definition(adoption: Adoption) -> Definition:
     return {"internal": True, "ipam": {"config": [subnet]}}
 
 
-def _removed(original: Service, keys: Mapping[str, object] | frozenset[str]) -> Definition:
-    return {key: Replace() for key, value in original.definition.items() if key in keys and value is not None}
+def _programs(layout: Layout) -> str:
+    return f"{layout.programs}:/opt/quorate:ro"
 
 
-def _proxy(original: Service, layout: Layout) -> Definition:
-    healthcheck = {"test": ["CMD", "bash", "-c", _PROXY_HEALTHCHECK], "interval": "5s", "timeout": "3s", "start_period": "10m"}
-    return _removed(original, frozenset(original.definition.keys() - PROXY_KEEPS)) | {
-        "image": "${QUORATE_HAPROXY_IMAGE:-haproxy:3.0}",
-        "entrypoint": ["haproxy", "-W", "-db", "-f", "/etc/haproxy.cfg"],
-        "stop_signal": "SIGTERM",
-        "volumes": Replace([f"{layout.directory}/haproxy.cfg:/etc/haproxy.cfg:ro,z"]),
-        "healthcheck": Replace(healthcheck),
-        "networks": {name: {} for name in (*original.networks, NETWORK)},
-        "restart": "unless-stopped",
+def _witness(adoption: Adoption, layout: Layout, sidecar: Definition) -> Definition:
+    arguments = sidecar["build"]["args"] | {"HAPROXY_IMAGE": "${QUORATE_HAPROXY_IMAGE:-haproxy:3.0}"}
+    return sidecar | {
+        "build": sidecar["build"] | {"args": arguments},
+        "volumes": [*sidecar["volumes"], _programs(layout)],
+        "networks": sidecar["networks"] | {NETWORK: {"ipv4_address": adoption.address(SIDECAR)}},
+        "depends_on": list(adoption.servers),
     }
 
 
-def _mover(adoption: Adoption, layout: Layout, sources: Mapping[str, str]) -> Definition:
-    directories = [escape(str(PurePosixPath("/data", member, adoption.relative_dir))) for member in sources]
+def _healthcheck(*command: str) -> Replace:
+    return Replace({"test": ["CMD", *command], "interval": "2s", "retries": 8, "start_period": "1m"})
+
+
+def _proxy(adoption: Adoption, origin: Origin, layout: Layout) -> Definition:
     return {
-        "image": layout.image,
-        "pull_policy": "never",
-        "user": "root",
-        "command": ["adopt", f"{adoption.uid}:{adoption.gid}", *directories, *(f"/run/{member}" for member in sources)],
-        "network_mode": "none",
-        "healthcheck": {"disable": True},
+        "entrypoint": [],  # so that `docker compose run db psql` runs psql
+        "command": [ENTRY_POINT, "proxy"],
         "volumes": [
-            *(f"{source}:/data/{member}" for member, source in sources.items()),
-            *(f"{member}-run:/run/{member}" for member in sources),
+            f"{origin.data_source}:{escape(adoption.mount_target)}:ro",
+            _programs(layout),
+            f"{layout.directory}/haproxy.cfg:/etc/haproxy.cfg:ro,z",
+            *(f"{member}-run:/run/{member}" for member in adoption.members),
         ],
-        # Compose stops the original server when it replaces that service with the proxy.
-        "depends_on": {adoption.service: {"condition": "service_started"}},
-    }
-
-
-def _member(adoption: Adoption, original: Service, compose_file: str, layout: Layout, member: str, source: str) -> Definition:
-    networks: Definition = {name: {} for name in original.networks}
-    return _removed(original, MEMBER_DROPS) | {
-        "extends": {"file": escape(compose_file), "service": adoption.service},
-        "hostname": member,
-        "entrypoint": ["bash", "/quorate-database"],
-        "user": f"{adoption.uid}:{adoption.gid}",
-        "environment": {"PGDATA": escape(adoption.data_dir)},
-        "volumes": [
-            f"{source}:{escape(adoption.mount_target)}",
-            f"{member}-run:/run/postgresql",
-            f"{layout.directory}/quorate-database:/quorate-database:ro,z",
-        ],
-        "networks": Replace(networks | {NETWORK: {"ipv4_address": adoption.address(member)}}),
-        "healthcheck": Replace({"disable": True}),
-        "depends_on": Replace({adoption.mover: {"condition": "service_completed_successfully"}}),
-        "stop_grace_period": "1m",
+        "healthcheck": _healthcheck("env", f"QUORATE_HEALTH=127.0.0.1:{PROXY_HEALTH_PORT}", ENTRY_POINT, "health", "/"),
+        "networks": {name: {} for name in (*origin.service.networks, NETWORK)},
+        "depends_on": {member: {"condition": "service_healthy", "required": False} for member in adoption.members},
         "restart": "unless-stopped",
     }
 
 
-def _member_sidecar(adoption: Adoption, layout: Layout, member: str) -> Definition:
-    service = agent_service(layout, member, f"{member}-state")
-    service["cap_add"].extend(("NET_ADMIN", "SYS_PTRACE"))
+def _member(adoption: Adoption, origin: Origin, layout: Layout, member: str) -> Definition:
+    original = origin.service
+    service: Definition = {"extends": {"file": escape(origin.file), "service": adoption.service}}
+    service |= {key: Replace() for key, value in original.definition.items() if key in MEMBER_DROPS and value is not None}
+    service |= agent_service(layout, member, f"{member}-state")
+    service["cap_add"] += ("FOWNER", "IPC_LOCK", "NET_ADMIN", "SYS_NICE", "SYS_PTRACE")
+    service["environment"] |= {name: escape(value) for name, value in _member_variables(adoption, original).items()}
+    socket_dir = next((str(mount.target) for mount in original.mounts if str(mount.target) in SOCKET_DIRS), SOCKET_DIRS[0])
+    service["volumes"] += (_programs(layout), f"{member}-run:{socket_dir}")
+    if member != adoption.members[0]:
+        service["volumes"].append(f"{member}-data:{escape(adoption.mount_target)}")
+    if is_true(original.definition.get("read_only")):
+        service["volumes"].append({"type": "tmpfs", "target": SECRETS_DIR})
+    if "build" in original.definition and "image" in original.definition:  # several builds of one name conflict
+        service["image"] = Replace()
+    if labels := {name: escape(value) for name, value in original.labels.items() if name.startswith(UPDATER_LABELS)}:
+        service["labels"] = Replace(labels)
+    networks: Definition = {name: {} for name in original.networks}
     return service | {
-        "command": ["sidecar", adoption.group],
-        "pid": f"service:{member}",
-        "network_mode": f"service:{member}",
-        "volumes_from": [member],
-        "depends_on": {name: {"condition": "service_started"} for name in adoption.servers},
+        "hostname": member,
+        "entrypoint": [ENTRY_POINT, "member", adoption.group],
+        "networks": Replace(networks | {NETWORK: {"ipv4_address": adoption.address(member)}}),
+        "healthcheck": _healthcheck(ENTRY_POINT, "member_health", adoption.group),
+        "depends_on": Replace(_dependencies(original) | {SIDECAR: {"condition": "service_started"}}),
         "stop_grace_period": "1m",
     }
+
+
+def _dependencies(original: Service) -> Definition:
+    return {
+        name: {"condition": mapping(entry).get("condition", "service_started"), "required": is_true(mapping(entry).get("required", "true"))}
+        for name, entry in mapping(original.definition.get("depends_on")).items()
+    }
+
+
+def _member_variables(adoption: Adoption, original: Service) -> dict[str, str]:
+    """Return what config/container/quorate-member needs to know. The members' own keys hide how the original service would start."""
+    image = adoption.image
+    if original.definition.get("entrypoint") is not None:
+        image = replace(image, entry_point=tuple(words(original.definition["entrypoint"])), command=())
+    user = str(original.definition.get("user") or image.user)
+    fixed = (f"port={adoption.port}", f"config_file={adoption.config_file or adoption.data_dir + '/postgresql.conf'}")
+    variables = {"PGDATA": adoption.data_dir, "QUORATE_FIXED_SETTINGS": " ".join(fixed)}
+    if image.entry_point != ImageDefaults().entry_point:
+        variables["QUORATE_ENTRY_POINT"] = shlex.join(image.entry_point)
+    if image.command != ImageDefaults().command:
+        variables["QUORATE_COMMAND"] = shlex.join(image.command)
+    return variables | ({"QUORATE_USER": user} if user else {})
 
 
 def _coordinator_server(adoption: Adoption, layout: Layout, name: str) -> Definition:
@@ -234,35 +288,3 @@ def _etcd_server(adoption: Adoption, name: str) -> Definition:
         "environment": etcd_server.server_variables(name, {server: adoption.address(server) for server in adoption.servers}),
         "volumes": [f"{name}:{etcd_server.STATE_DIR}"],
     }
-
-
-def haproxy_configuration(adoption: Adoption) -> str:
-    servers = "".join(f"    server {member} {adoption.address(member)}:{adoption.port}\n" for member in adoption.members)
-    return f"""\
-{MARKER}. HAProxy sends each client to the member whose agent reports that it is the primary.
-global
-    maxconn 4000
-    set-var proc.started date()
-
-defaults
-    mode tcp
-    option tcpka
-    timeout connect 2s
-    timeout client 24d
-    timeout server 24d
-    timeout check 2s
-    default-server check port {API_PORT} inter 500ms rise 1 fall 3 on-marked-down shutdown-sessions
-
-listen primary
-    bind :{adoption.port}
-    # A server counts as up until its first check, so the first clients of a new process wait for that.
-    tcp-request inspect-delay 3s
-    tcp-request content accept if {{ date(-3),sub(proc.started) gt 0 }} || WAIT_END
-    option httpchk HEAD /groups/{adoption.group}/leader
-{servers}
-frontend health
-    mode http
-    bind 127.0.0.1:{PROXY_HEALTH_PORT}
-    monitor-uri /
-    monitor fail if {{ nbsrv(primary) eq 0 }} || {{ date(-3),sub(proc.started) le 0 }}
-"""

@@ -18,6 +18,16 @@ from agent.toolkit import shipped
 ARCHIVE = "source.tar.gz"
 PACKAGES = ("agent", "checks", "actions")
 _COPY_INSTRUCTION = "COPY . /source\n"
+_PROXY_STAGES = """
+# The proxy runs in the Postgres image, so that `docker compose exec` finds psql there.
+FROM ${HAPROXY_IMAGE} AS haproxy
+USER root
+COPY --from=build /opt/quorate/bin/quorate-bundle /
+RUN sh /quorate-bundle program "$(command -v haproxy)" /opt/quorate/haproxy
+
+FROM quorate
+COPY --from=haproxy /opt/quorate/haproxy /opt/quorate/haproxy
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,13 +37,14 @@ class BuildContext:
     dockerfile: str
     archive: bytes
 
-    def tag(self, uid: int) -> str:
-        """Return the image's name. It changes with the content, so that Compose builds the image again after an upgrade."""
-        return f"quorate:{agent.__version__}-{hashlib.sha256(self.archive).hexdigest()[:8]}-{uid}"
+    @property
+    def version(self) -> str:
+        """It changes with the content, so that Compose builds the image again after an upgrade."""
+        return f"{agent.__version__}-{hashlib.sha256(self.dockerfile.encode() + self.archive).hexdigest()[:8]}"
 
 
 @cache
-def build_context() -> BuildContext:
+def build_context(*, has_proxy: bool) -> BuildContext:
     """Return the build context. The same files always give the same archive."""
     dockerfile = (shipped.directory() / "Dockerfile").read_text(encoding="utf-8")
     assert _COPY_INSTRUCTION in dockerfile
@@ -46,6 +57,8 @@ def build_context() -> BuildContext:
             entry.mtime = 1_000_000_000  # a wheel cannot hold a time before 1980
             archive.addfile(entry, io.BytesIO(content))
     dockerfile = dockerfile.replace(_COPY_INSTRUCTION, f"ADD {ARCHIVE} /source\n")
+    if has_proxy:
+        dockerfile = f"ARG HAPROXY_IMAGE\n{dockerfile}{_PROXY_STAGES}"
     return BuildContext(f"{MARKER}.\n{dockerfile}", gzip.compress(buffer.getvalue(), compresslevel=6, mtime=0))
 
 

@@ -18,6 +18,7 @@ DOCKER_SOCKET = "/var/run/docker.sock"
 STATE_DIR = "/var/lib/quorate"
 STATE_VOLUME = "quorate-state"
 """The sidecar's state. As a witness it has the group's volume instead, and keeps only its history of availability here."""
+PROGRAMS_PREFIX = "quorate-programs-"
 HISTORY_DIR = "/var/lib/quorate-history"
 MOUNT_POINT = "/etc/quorate/stack"
 SECRETS_DIR = "/etc/quorate/secrets"
@@ -39,17 +40,23 @@ class Layout:
 
     directory: str
     config_name: str
-    image: str
+    version: str
     uid: int
+
+    @property
+    def image(self) -> str:
+        return f"quorate:{self.version}-{self.uid}"
+
+    @property
+    def programs(self) -> str:
+        """The volume with /opt/quorate. Docker fills it from the image when it creates the sidecar, so each version has its own."""
+        return f"{PROGRAMS_PREFIX}{self.version}"
 
 
 def agent_service(layout: Layout, node: str, state_volume: str) -> Definition:
     """Return the keys of a service that runs an agent."""
     return {
-        "image": layout.image,
-        "pull_policy": "never",
-        "user": "root",  # only to copy the secrets; the agent runs as the image's user
-        "cap_drop": ["ALL"],
+        "user": "root",  # only to prepare the container; the agent runs as another user
         "cap_add": ["CHOWN", "DAC_OVERRIDE", "KILL", "SETGID", "SETUID"],
         "environment": {
             "QUORATE_NODE": node,
@@ -65,8 +72,9 @@ def agent_service(layout: Layout, node: str, state_volume: str) -> Definition:
 
 def sidecar_service(layout: Layout, state_volume: str, networks: set[str], secrets: set[str], port: int, socket: str | None) -> Definition:
     """Return the monitoring sidecar. `socket` is the host's Docker socket, if a check needs it."""
-    service = agent_service(layout, SIDECAR, state_volume)
     arguments = {"PYTHON_IMAGE": "${QUORATE_PYTHON_IMAGE:-python:3.11-slim-bookworm}", "USER_ID": str(layout.uid)}
+    service: Definition = {"image": layout.image, "pull_policy": "never", "cap_drop": ["ALL"]}
+    service |= agent_service(layout, SIDECAR, state_volume)
     service["build"] = {"context": f"{layout.directory}/image", "args": arguments}
     service["ports"] = [f"127.0.0.1:${{QUORATE_PORT:-{port}}}:{API_PORT}"]
     service["networks"] = {name: {} for name in sorted({"default", *networks})}

@@ -238,8 +238,8 @@ def _service(
     )
     volumes = {mount.target: mount for entry in _items(definition.get("volumes")) if (mount := _mount(entry, directory))}
     built = _built_image(definition.get("build"), directory, inherited)
-    entrypoint = _words(definition.get("entrypoint"))
-    command = _words(definition.get("command")) or (() if entrypoint else built.command)
+    entrypoint = words(definition.get("entrypoint"))
+    command = words(definition.get("command")) or (() if entrypoint else built.command)
     return Service(
         name=name,
         definition=definition,
@@ -280,7 +280,12 @@ def _items(value: Tree) -> list[Tree]:
     return [] if value is None else [value]
 
 
-def _words(value: Tree) -> list[str]:
+def is_true(value: Tree) -> bool:
+    return str(value).lower() == "true"
+
+
+def words(value: Tree) -> list[str]:
+    """Return the words of a command, which may be a list or a line."""
     if not isinstance(value, str):
         return [str(word or "") for word in _items(value)]
     try:

@@ -16,10 +16,10 @@ from agent.configuration.parsing.document import read_foreign_document
 from agent.setup.assembly import overlay
 from agent.setup.atomic_files import has_text, make_public_directory, write_atomically, write_if_changed
 from agent.setup.compose import group, image
-from agent.setup.compose.adoption import data_mount
 from agent.setup.compose.command import DockerError, run_compose, run_docker
 from agent.setup.compose.draft import StackDraft
 from agent.setup.compose.group import Adoption
+from agent.setup.compose.inspection import inheritance_obstacle
 from agent.setup.compose.interpolation import escape
 from agent.setup.compose.override import (
     API_PORT,
@@ -33,6 +33,8 @@ from agent.setup.compose.override import (
     sidecar_service,
 )
 from agent.setup.compose.project import Project, defining_file
+from agent.setup.compose.proxy import haproxy_configuration
+from agent.setup.compose.volumes import lasting_volumes, original_mount
 from agent.setup.draft import subsections
 from agent.setup.import_result import Keys
 from agent.setup.own_files import MARKER, ignore_in_git, require_replaceable
@@ -62,6 +64,8 @@ class StackFiles:
     """The generated secrets. A file that exists is not written again."""
     passwords: dict[str, str] = field(default_factory=dict)
     """The services' own passwords."""
+    rehearsal: str = ""
+    """With a group, an override file that only tests whether a member could start."""
 
     @property
     def directory(self) -> Path:
@@ -69,7 +73,7 @@ class StackFiles:
 
     def require_replaceable(self) -> None:
         """Raise ConfigurationError if `write` would replace a file of the user's."""
-        changed = [path for path, text in self.texts.items() if not has_text(path, text) and not _is_earlier_script(path, text)]
+        changed = [path for path, text in self.texts.items() if not has_text(path, text)]
         dockerfile = self.directory / "image" / "Dockerfile"
         require_replaceable((*changed, dockerfile if os.path.lexists(dockerfile) else dockerfile.with_name(image.ARCHIVE)))
 
@@ -84,19 +88,17 @@ class StackFiles:
         for name, secret in (missing | self.passwords).items():
             write_if_changed(directory / name, f"{secret}\n", 0o600)
 
+    def write_build_context(self, directory: Path) -> None:
+        for name, content in (("Dockerfile", self.context.dockerfile.encode()), (image.ARCHIVE, self.context.archive)):
+            write_atomically(directory / name, content.decode("utf-8", "surrogateescape"), mode=0o644, keeps_backup=False)
+
     def write(self) -> Iterator[str]:
         """Write all files, the override file last, and yield a message for each that the user may want to read."""
         yield from self.write_secrets()
         yield f"wrote the secrets to {self.directory / 'secrets'}"
-        for name, content in (("Dockerfile", self.context.dockerfile.encode()), (image.ARCHIVE, self.context.archive)):
-            write_atomically(self.directory / "image" / name, content.decode("utf-8", "surrogateescape"), mode=0o644, keeps_backup=False)
+        self.write_build_context(self.directory / "image")
         for path, text in self.texts.items():
             yield write_if_changed(path, text, 0o644)
-
-
-def _is_earlier_script(path: Path, text: str) -> bool:
-    """Return whether the file is this script as release 0.3.0 wrote it, without the marker."""
-    return text.startswith("#!") and path.is_file() and read_text(path, errors="replace").split("\n")[1:2] == text.split("\n")[2:3]
 
 
 def read_adoption(output: Path) -> Adoption | None:
@@ -125,7 +127,8 @@ def assemble(
     parse(text, str(output), os.environ)
     published = {port for service in project.services.values() for port in service.published_ports}
     uses_socket = any(check.get("type") == "docker" for check in subsections(keys, "checks").values())
-    files = StackFiles(output, next(port for port in count(API_PORT) if port not in published), image.build_context(), uses_socket)
+    context = image.build_context(has_proxy=adoption is not None)
+    files = StackFiles(output, next(port for port in count(API_PORT) if port not in published), context, uses_socket)
     files.secrets = _secrets(output.parent / "secrets", adoption)
     files.passwords = draft.passwords
     files.texts[output] = text
@@ -151,6 +154,8 @@ def _configuration(draft: StackDraft, keys: Keys, adoption: Adoption | None, rem
         _remove_group(keys, removed)
     if adoption is not None and adoption.group not in subsections(keys.copy(), "groups"):
         overlay(keys, group.configuration_keys(adoption))
+    if adoption is not None:
+        _convert_group(keys, adoption)
     sections = {"api": {"tokens_file": f"{SECRETS_DIR}/tokens.yaml"}, "nodes": {SIDECAR: {"listen": f"0.0.0.0:{API_PORT}"}}}
     for name, defaults in (*sections.items(), ("checks", draft.checks)):
         section = keys.setdefault(name, {})
@@ -160,6 +165,16 @@ def _configuration(draft: StackDraft, keys: Keys, adoption: Adoption | None, rem
         for check in subsections(keys, "checks").values():
             check.setdefault("on", [SIDECAR])
     return keys
+
+
+def _convert_group(keys: Keys, adoption: Adoption) -> None:
+    """Change the keys of a group whose members had sidecars."""
+    postgres = subsections(keys, "groups")[adoption.group].get("postgres")
+    if isinstance(postgres, dict) and postgres.get("bin_dir") == group.SIDECAR_BIN_DIR:
+        postgres["bin_dir"] = group.BIN_DIR
+        listed = postgres.get("keep_slots")
+        if slots := [*dict.fromkeys((*(map(str, listed) if isinstance(listed, list) else ()), *adoption.kept_slots))]:
+            postgres["keep_slots"] = [*slots]
 
 
 def _remove_group(keys: Keys, adoption: Adoption) -> None:
@@ -184,8 +199,7 @@ def _secrets(directory: Path, adoption: Adoption | None) -> dict[str, str]:
 
 
 def _group_files(adoption: Adoption) -> Mapping[str, str]:
-    script = (shipped.directory() / "config/container/quorate-database").read_text(encoding="utf-8")
-    files = {"haproxy.cfg": group.haproxy_configuration(adoption), "quorate-database": script.replace("\n", f"\n{MARKER}.\n", 1)}
+    files = {"haproxy.cfg": haproxy_configuration(adoption)}
     if adoption.coordinator == "consul":  # etcd's settings are in the override file
         consul = (shipped.directory() / "config/compose/consul.hcl").read_text(encoding="utf-8").partition("\n")[2]
         files["consul.hcl"] = f"{MARKER}.\n" + consul.replace('"consul', '"quorate-consul')
@@ -194,7 +208,7 @@ def _group_files(adoption: Adoption) -> Mapping[str, str]:
 
 def _override(project: Project, draft: StackDraft, output: Path, files: StackFiles, adoption: Adoption | None) -> str:
     uid = DEFAULT_UID if adoption is None else adoption.uid
-    layout = Layout(_relative(project, output.parent), escape(output.name), files.context.tag(uid), uid)
+    layout = Layout(_relative(project, output.parent), escape(output.name), files.context.version, uid)
     state_volume = STATE_VOLUME if adoption is None else f"{adoption.group}-witness-state"
     socket = _docker_socket(project) if files.uses_docker_socket else None
     sidecar = sidecar_service(layout, state_volume, draft.networks, draft.compose_secrets, files.port, socket)
@@ -202,20 +216,27 @@ def _override(project: Project, draft: StackDraft, output: Path, files: StackFil
         sidecar["volumes"].append(f"{_relative(project, Path(source)) if source.startswith('/') else source}:{path}:ro")
     sections: dict[str, Definition] = {"services": {SIDECAR: sidecar}, "volumes": {STATE_VOLUME: {}}}
     if adoption is not None:
-        original = project.services.get(adoption.service)
-        mount = None if original is None else data_mount(original, adoption.original_data_dir)
-        if original is None or mount is None:
-            raise ConfigurationError((f"{project.files.main}: the service {adoption.service} and its volume must stay in the file",))
-        source = _relative(project, Path(mount.source)) if mount.is_bind else mount.source
-        sidecar["networks"][group.NETWORK] = {"ipv4_address": adoption.address(SIDECAR)}
-        file = os.path.relpath(defining_file(project.files, adoption.service), project.files.directory)
-        sections["services"] |= group.group_services(adoption, original, file, layout, source)
-        sections["volumes"] |= {name: {} for name in adoption.volumes}
+        origin = _origin(project, adoption)
+        sections["services"] = group.group_services(adoption, origin, layout, sidecar)
+        sections["volumes"] |= {name: {} for name in (*adoption.volumes, layout.programs)}
+        for name in lasting_volumes(project, adoption):
+            sections["volumes"][name] = {"external": True, "name": f"{project.name}_{name}"}
         sections["networks"] = {group.NETWORK: group.network_definition(adoption)}
+        rehearsal = group.rehearsal_services(adoption, origin, layout, sidecar)
+        files.rehearsal = render_override({"services": rehearsal, "volumes": {layout.programs: {}}})
     text = render_override(sections)
     if project.is_resolved:
         _validate_override(project, text)
     return text
+
+
+def _origin(project: Project, adoption: Adoption) -> group.Origin:
+    mount = original_mount(project, adoption)
+    if project.is_resolved and (obstacle := inheritance_obstacle(project, project.services[adoption.service])):
+        raise ConfigurationError((f"the members would differ from {adoption.service}, because {obstacle}. Nothing was written",))
+    file = os.path.relpath(defining_file(project.files, adoption.service), project.files.directory)
+    source = _relative(project, Path(mount.source)) if mount.is_bind else mount.source
+    return group.Origin(project.services[adoption.service], file, source)
 
 
 def _validate_override(project: Project, text: str) -> None:

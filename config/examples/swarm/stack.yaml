@@ -1,4 +1,4 @@
-# quorate as the monitor of a Swarm. See docs/compose.md#swarm.
+# quorate as the monitor of a Swarm. See docs/compose.md#monitor-a-swarm.
 version: "3.8"
 services:
   quorate:

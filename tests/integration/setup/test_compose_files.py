@@ -18,8 +18,8 @@ import pytest
 import yaml
 
 from agent.cli.main import run
-from agent.setup.compose.adoption import uninherited_keys
 from agent.setup.compose.group import Adoption
+from agent.setup.compose.inspection import uninherited_keys
 from agent.setup.compose.project import read_project
 from agent.setup.compose.stack import write_adoption
 from tests.plugins.left_out import left_out, require_part

@@ -6,8 +6,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from agent.setup.compose.adoption import AdoptionRefused, create_roles
+from agent.setup.compose.adoption import create_roles
 from agent.setup.compose.group import ROLES
+from agent.setup.compose.inspection import AdoptionRefused
 from tests.servers.postgres import PostgresServer
 
 pytestmark = pytest.mark.extended

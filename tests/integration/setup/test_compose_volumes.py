@@ -25,9 +25,7 @@ def docker() -> Iterator[DockerServer]:
 
 
 @pytest.mark.parametrize(("version", "directories"), [(17, (HOME, f"{HOME}/data")), (18, (HOME,))])
-def test_the_database_user_can_write_and_its_data_outlives_the_container(
-    docker: DockerServer, version: int, directories: tuple[str, ...], tmp_path: Path
-) -> None:
+def test_data_outlives_the_container(docker: DockerServer, version: int, directories: tuple[str, ...], tmp_path: Path) -> None:
     with tarfile.open(tmp_path / "directories.tar", "w") as tar:
         for directory in directories:
             entry = tarfile.TarInfo(directory.lstrip("/"))

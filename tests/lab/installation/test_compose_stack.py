@@ -16,6 +16,7 @@ import trustme
 
 from tests.lab.installation.containers.host import DockerHost, docker_host, retry_until_output
 from tests.lab.installation.containers.rollout import make_rollout_images
+from tests.lab.installation.containers.shop_stack import stack_script
 from tests.lab.installation.debian.manual import manual_script
 from tests.polling import eventually
 
@@ -24,7 +25,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(1500),
 FILES = Path(__file__).with_name("containers") / "stack"
 SERVICES = ("worker", "sentinel", "redis", "db", "backend", "proxy")
 CERTIFICATE = "shop-example-test-certificate"
-PSQL = 'PGPASSWORD="it\'s \\$ecret" PGCONNECT_TIMEOUT=2 psql -h 127.0.0.1 -U shop -d postgres -qAtc'
+PSQL = 'PGPASSWORD="it\'s \\$ecret" PGCONNECT_TIMEOUT=2 psql -h 127.0.0.1 -U shop -qAtc'
 
 
 @dataclass
@@ -33,9 +34,7 @@ class Stack:
     directory: Path
 
     def script(self, script: str) -> str:
-        variables = f"PATH=$PATH:{Path(sys.executable).parent} QUORATE_PYTHON_IMAGE=python WEBHOOK=http://198.51.100.1:9000/"
-        images = "QUORATE_HAPROXY_IMAGE=servers QUORATE_CONSUL_IMAGE=servers QUORATE_ETCD_IMAGE=servers"
-        return f"cd {self.directory}; export {variables} {images}\n{script}"
+        return stack_script(self.directory, f"WEBHOOK=http://198.51.100.1:9000/\n{script}")
 
     def shell(self, script: str) -> str:
         return self.docker.shell(self.script(script))
@@ -73,10 +72,6 @@ class Stack:
 def stack() -> Iterator[Stack]:
     with docker_host() as docker:
         make_rollout_images(docker)
-        postgres = ("USER root", "ENV PGDATA=/var/lib/postgresql/data", "VOLUME /var/lib/postgresql/data")
-        docker.build_image(
-            "postgres:15", FILES / "postgres-entrypoint", *postgres, 'ENTRYPOINT ["bash", "/postgres-entrypoint"]', base="servers"
-        )
         docker.shell("docker tag debian-tree redis:7")
         stack = Stack(docker, docker.config_dir / "shop")
         stack.directory.mkdir()

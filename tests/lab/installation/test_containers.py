@@ -40,11 +40,11 @@ class Client:
         assert self.acknowledged <= set(self.query("TABLE orders").split())
         return address
 
-    def wait_until_healthy(self, sidecar: str) -> None:
+    def wait_until_healthy(self, container: str) -> None:
         self.query(
             "SELECT 'both' FROM pg_stat_replication WHERE state = 'streaming' AND application_name ~ '^quorate/' HAVING count(*) = 2"
         )
-        retry_until_output(self.docker, f"docker exec {sidecar} quorate status --check")
+        retry_until_output(self.docker, f"docker exec {container} quorate status --check")
 
 
 @pytest.fixture(scope="module")
@@ -63,59 +63,50 @@ def compose_stack(docker: DockerHost, file: str, name: str) -> Iterator[None]:
 def compose(docker: DockerHost) -> Iterator[Client]:
     for _ in compose_stack(docker, "compose.yaml", "quorate"):
         docker.shell(manual_script("The example stack", "compose.md"))
-        password = docker.shell("docker compose exec -T quorate1 cat /etc/quorate/secrets/admin.password")
+        password = docker.shell("docker compose exec -T pg1 cat /etc/quorate/secrets/admin.password")
         yield Client(docker, f"timeout 20 psql postgresql://postgres:{password}@127.0.0.1:15432")
 
 
 def test_compose_stack_fails_over_without_losing_a_write(docker: DockerHost, compose: Client) -> None:
     first = compose.write()
     assert first == "192.0.2.11"
-    assert "postgres" in docker.shell("docker top quorate-pg1-1 -o pid,comm").split(), "Postgres runs in its own container"
-    status = json.loads(docker.shell("docker compose exec -T quorate1 quorate status --output json"))
+    status = json.loads(docker.shell("docker compose exec -T pg1 quorate status --output json"))
     assert status["groups"][0]["fences"]["standing"] == ["kernel", "seal", "watchdog"]
-    processes = docker.shell("docker exec quorate-pg1-1 ps -o uid=,args= -C quorate,python3")
-    owners = [line.split()[0] for line in processes.splitlines()]
+    processes = docker.shell("docker top quorate-pg1-1 -o pid,uid,args | grep python3")
+    owners = [line.split()[1] for line in processes.splitlines()]
     assert owners == ["999"] * 4, f"expected the agent, the watchdog, the check worker and its supervisor:\n{processes}"
     docker.shell(manual_script("Fail over the example", "compose.md"))
     compose.write(not_on=first)
-    compose.wait_until_healthy("quorate-quorate1-1")
-    retry_until_output(docker, "docker inspect -f '{{.State.Health.Status}}' quorate-quorate2-1 | grep -x healthy")
+    compose.wait_until_healthy("quorate-pg1-1")
+    retry_until_output(docker, "docker inspect -f '{{.State.Health.Status}}' quorate-pg2-1 | grep -x healthy")
 
 
 def last_change_of_leader(docker: DockerHost, before: str, after: str) -> str:
     """Return the reason for the last change of leader in the history, or "" unless it was between the members with these addresses."""
-    output = docker.shell(f"docker compose exec -T quorate{after[-1]} quorate history pg-main --output json")
+    output = docker.shell(f"docker compose exec -T pg{after[-1]} quorate history pg-main --output json")
     last = [entry for entry in json.loads(output)["history"]["pg-main"] if entry["reason"] != "back"][-1]
     return last["reason"] if (last["previous_leader"], last["leader"]) == (f"pg{before[-1]}", f"pg{after[-1]}") else ""
 
 
 def test_stack_survives_the_loss_of_each_container(docker: DockerHost, compose: Client) -> None:
     leader = compose.write()
-    start_time = compose.query("SELECT pg_postmaster_start_time()")
-    docker.shell("docker exec quorate-pg1-1 pkill -9 -x quorate")  # kill only the agent
-    retry_until_output(docker, "docker exec quorate-quorate1-1 quorate-container health /groups/pg-main/leader && echo leads")
-    assert compose.query("SELECT pg_postmaster_start_time()") == start_time
-
-    docker.shell("docker compose kill quorate1")
-    retry_until_output(docker, "docker exec quorate-pg1-1 pgrep -x postgres > /dev/null || echo none")
+    docker.shell("docker compose kill pg1")
     leader = compose.write(not_on=leader)
     retry_until_output(docker, "curl -s 127.0.0.1:9093/api/v2/alerts | grep QuorateAgentDown")
     count_delivered = "/^alertmanager_notification_requests_.*webhook/ {n += /failed/ ? -$2 : $2} END {if (n > 0) print n}"
     retry_until_output(docker, f"curl -s 127.0.0.1:9093/metrics | awk '{count_delivered}'")
 
     # Recreate the member that initialised the database.
-    docker.shell("docker compose rm -fs quorate1 pg1; docker volume rm quorate_pg1; docker compose up -d")
-    compose.wait_until_healthy("quorate-quorate1-1")
-    for service in ("quorate", "pg"):
-        docker.shell(f"docker compose stop {service}{leader[-1]}")
-        before = leader
-        leader = compose.write(not_on=leader)
-        assert eventually(partial(last_change_of_leader, docker, before, leader)) == "switchover"
-        docker.shell("docker compose up -d")
-        compose.wait_until_healthy("quorate-quorate1-1")
+    docker.shell("docker compose rm -fs pg1; docker volume rm quorate_pg1; docker compose up -d")
+    compose.wait_until_healthy("quorate-pg1-1")
+    docker.shell(f"docker compose stop pg{leader[-1]}")
+    successor = compose.write(not_on=leader)
+    assert eventually(partial(last_change_of_leader, docker, leader, successor)) == "switchover"
+    docker.shell("docker compose up -d")
+    compose.wait_until_healthy("quorate-pg1-1")
 
     docker.shell("docker compose stop")
-    assert docker.shell("docker inspect -f '{{.State.ExitCode}}' quorate-{pg,quorate}{1,2,3}-1").split() == ["0"] * 6, (
+    assert docker.shell("docker inspect -f '{{.State.ExitCode}}' quorate-pg{1,2,3}-1").split() == ["0"] * 3, (
         "every container stopped cleanly"
     )
     docker.shell("docker compose down; docker compose up -d")

@@ -64,7 +64,7 @@ def test_shipped_stack_reports_what_serves() -> None:
         directory = shutil.copytree(ROOT / "config/examples/swarm", manager.config_dir / "swarm")
         with (directory / "quorate.yaml").open("a") as file:
             file.writelines(f"  {name}: {{type: docker, swarm_service: shop_{name}}}\n" for name in SERVICES if name != "web")
-        manager.shell(f"cd {directory}; export QUORATE_IMAGE={IMAGE}\n{manual_script('Swarm', 'compose.md')}")
+        manager.shell(f"cd {directory}; export QUORATE_IMAGE={IMAGE}\n{manual_script('Monitor a Swarm', 'compose.md')}")
         expect(manager)
         manager.shell("docker exec $(docker ps -qf name=quorate_quorate) quorate status --check")
 

@@ -6,6 +6,7 @@ image runs it as the user redis in the volume /data, with protected mode off (do
 
 from __future__ import annotations
 
+import os
 import shlex
 import shutil
 import signal
@@ -25,7 +26,7 @@ from tests.servers.docker import LIBRARY
 
 COMMAND_TIMEOUT_S = 600
 SERVERS = ("Consul", "HAProxy", "Prometheus", "Alertmanager")
-IMAGES = {"PYTHON_IMAGE": "python", **{f"{name.upper()}_IMAGE": "servers" for name in ("Postgres", *SERVERS)}}
+IMAGES = {"PYTHON_IMAGE": "python", "POSTGRES_IMAGE": "postgres:15", **{f"{name.upper()}_IMAGE": "servers" for name in SERVERS}}
 EXCLUDED_PATHS = (
     "./usr/share/doc",
     "./usr/share/locale",
@@ -56,6 +57,18 @@ class DockerHost:
         result = self.try_shell(script)
         assert result.returncode == 0, f"{script}\n{result.stdout}{result.stderr}"
         return result.stdout.strip()
+
+    def start_docker(self) -> None:
+        self.shell("[ -e /run/own ] || { mount -t tmpfs none /run; touch /run/own; }")  # once after each boot
+        networks = ("--bip=198.51.100.1/24", "--default-address-pool=base=203.0.113.0/24,size=27")
+        options = (f"--data-root={self.config_dir}/data", *networks, f"--cgroup-parent={container_cgroup()}")
+        self.host.start_unit("docker", [str(require_part("Docker")), *options], self.config_dir / "docker.log")
+        eventually(lambda: self.try_shell("docker ps").returncode == 0, COMMAND_TIMEOUT_S, "Docker responds")
+
+    def restart_docker(self) -> None:
+        pid = self.shell("cat /run/docker.pid")
+        self.host.signal("docker", signal.SIGTERM)
+        retry_until_output(self, f'[ "$(cat /run/docker.pid)" != {pid} ] && docker ps')
 
     def build_image(self, name: str, file: Path, *lines: str, base: str = "debian-tree") -> None:
         """Build an image that has this file in its root directory."""
@@ -95,17 +108,14 @@ def docker_engine(network: Network, name: str, number: int) -> Iterator[DockerHo
     (directory / "cli-plugins").mkdir(parents=True)
     (directory / "cli-plugins" / "docker-compose").symlink_to(require_part("Compose"))
     docker = DockerHost(host, directory)
-    docker.shell("mount -t tmpfs none /run")  # for the socket and the images, which would take a minute to delete from a disk
-    networks = ("--bip=198.51.100.1/24", "--default-address-pool=base=203.0.113.0/24,size=26")
-    options = ("--data-root=/run/data", *networks, f"--cgroup-parent={container_cgroup()}")
-    host.start_unit("docker", [str(require_part("Docker")), *options], directory / "docker.log")
     try:
-        eventually(lambda: docker.try_shell("docker ps").returncode == 0, COMMAND_TIMEOUT_S, "Docker responds")
+        docker.start_docker()
         yield docker
     finally:
-        docker.try_shell("docker swarm leave --force")
-        docker.try_shell("docker ps -aq | xargs -r docker rm -f")  # otherwise the containers' cgroups would remain
-        host.stop_unit("docker", signal.SIGTERM)
+        if host.is_up:
+            docker.try_shell("docker swarm leave --force")
+            docker.try_shell("docker ps -aq | xargs -r docker rm -f")  # otherwise the containers' cgroups would remain
+            host.stop_unit("docker", signal.SIGTERM)
 
 
 def make_images(docker: DockerHost) -> None:
@@ -126,5 +136,30 @@ def make_images(docker: DockerHost) -> None:
             if not (tree / library.lstrip("/")).exists():
                 tar.add(library, f"usr/lib/{Path(library).name}")
     docker.shell(f"docker import {archive} debian-tree; rm {archive}")
-    for name in set(IMAGES.values()):
-        docker.shell(f"docker build -q --target {name} -t {name} - < {Path(__file__).with_name('Dockerfile')}")
+    context = docker.config_dir / "substitutes"
+    context.mkdir()
+    shutil.copy(Path(__file__).with_name("Dockerfile"), context)
+    shutil.copy(os.environ.get("POSTGRES_ENTRY_POINT") or Path(__file__).with_name("postgres-entrypoint"), context / "docker-entrypoint.sh")
+    for name in ("servers", "python", "postgres-base", "postgres:15"):
+        docker.shell(f"docker build -q --target {name.partition(':')[0]} -t {name} {context}")
+
+
+def make_postgres_image(docker: DockerHost, version: int) -> str:
+    """Build the substitute for the image of the oldest or the newest Postgres, and return its name. From 18 on, its paths differ."""
+    prefix = require_part(f"PostgreSQL {version}").resolve().parents[1]
+    data_dir, volume = (
+        (f"/var/lib/postgresql/{version}/docker", "/var/lib/postgresql") if version >= 18 else ("/var/lib/postgresql/data",) * 2
+    )
+    archive = docker.config_dir / f"postgres-{version}.tar"
+    docker.shell(f"tar -cf {archive} -C / {prefix.relative_to('/')}")
+    settings = "listen_addresses = '*'\\nunix_socket_directories = '/var/run/postgresql'"
+    lines = (
+        f"RUN tar -xf /{archive.name} && rm /{archive.name} /usr/bin/psql /usr/bin/pg_* /usr/bin/createdb",
+        f"RUN chmod o+rx {' '.join(map(str, prefix.parents))}",
+        f'RUN echo "{settings}" >> {prefix}/share/postgresql.conf.sample && install -d -o postgres -g postgres -m 1777 {volume}',
+        "RUN ln -s /run/postgresql/.s.PGSQL.5432 /tmp/",  # where this build's libpq looks
+        f"ENV PG_MAJOR={version} PGDATA={data_dir} PATH=/usr/local/bin:/usr/sbin:/usr/bin:{prefix}/bin",
+        f"VOLUME {volume}",
+    )
+    docker.build_image(f"postgres:{version}", archive, *lines, base="postgres-base")
+    return f"postgres:{version}"

@@ -226,6 +226,8 @@ def _member(adoption: Adoption, origin: Origin, layout: Layout, member: str) -> 
     service["volumes"] += (_programs(layout), f"{member}-run:{socket_dir}")
     if member != adoption.members[0]:
         service["volumes"].append(f"{member}-data:{escape(adoption.mount_target)}")
+    if tmpfs := words(original.definition.get("tmpfs")):  # the proxy must reach the socket
+        service["tmpfs"] = Replace([escape(entry) for entry in tmpfs if entry.partition(":")[0].rstrip("/") not in SOCKET_DIRS])
     if is_true(original.definition.get("read_only")):
         service["volumes"].append({"type": "tmpfs", "target": SECRETS_DIR})
     if "build" in original.definition and "image" in original.definition:  # several builds of one name conflict

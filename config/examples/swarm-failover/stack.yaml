@@ -21,6 +21,7 @@ services:
       POSTGRES_PASSWORD_FILE: /run/secrets/admin.password
       QUORATE_SECRETS_FROM: /run/secrets        # Swarm's secrets are world-readable, which the agent refuses
       QUORATE_TOKEN_FILE: /etc/quorate/secrets/operator.token
+      RES_OPTIONS: timeout:1 attempts:1         # a standby is not promoted while it looks up the name of a task that has stopped
     configs: [{source: quorate, target: /etc/quorate/quorate.yaml}]
     secrets: [admin.password, monitor.password, replication.password, rewind.password, peer.key, tokens.yaml, operator.token]
     volumes:

@@ -106,12 +106,14 @@ def test_commands_settings_and_the_own_standby_follow_the_primary(stack: ShopSta
 
 
 def test_agent_is_independent_of_its_server(stack: ShopStack) -> None:
-    stack.services["db"]["cpus"] = 1
+    stack.services["db"] |= {"cpus": 1, "read_only": True, "tmpfs": ["/var/run/postgresql"], "security_opt": ["no-new-privileges:true"]}
     stack.start()
     stack.follow("Add failover")
     started = stack.query("SELECT pg_postmaster_start_time()")
     assert stack.query("SELECT substring(pg_read_file('/proc/self/status', 0, 4000) FROM 'CapPrm:.(\\w+)')") == "0" * 16
-    find_agent = "docker top $(docker compose ps -q db-1) -o pid,ni,args | awk '$NF == \"agent\" && /python/ {print $1, $2}'"
+    count_authorities = "import ssl; print(len(ssl.create_default_context().get_ca_certs()))"
+    assert int(stack.shell(f"docker compose exec -T db-1 /opt/quorate/bin/python3 -c '{count_authorities}'")) > 100
+    find_agent = "docker top $(docker compose ps -q db-1) -ww -o pid,ni,args | awk '$NF == \"agent\" && /python/ {print $1, $2}'"
     pid, niceness = stack.shell(find_agent).split()
     assert niceness == "-20"
     stack.shell(f"kill -9 {pid}")

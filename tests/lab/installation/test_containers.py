@@ -72,7 +72,7 @@ def test_compose_stack_fails_over_without_losing_a_write(docker: DockerHost, com
     assert first == "192.0.2.11"
     status = json.loads(docker.shell("docker compose exec -T pg1 quorate status --output json"))
     assert status["groups"][0]["fences"]["standing"] == ["kernel", "seal", "watchdog"]
-    processes = docker.shell("docker top quorate-pg1-1 -o pid,uid,args | grep python3")
+    processes = docker.shell("docker top quorate-pg1-1 -ww -o pid,uid,args | grep python3")
     owners = [line.split()[1] for line in processes.splitlines()]
     assert owners == ["999"] * 4, f"expected the agent, the watchdog, the check worker and its supervisor:\n{processes}"
     docker.shell(manual_script("Fail over the example", "compose.md"))

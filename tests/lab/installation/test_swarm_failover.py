@@ -29,6 +29,7 @@ REGISTRY = "127.0.0.1:5000"
 VARIABLES = f"export MEMBER_IMAGE={REGISTRY}/member:1 {{CONSUL,HAPROXY}}_IMAGE={REGISTRY}/servers UPDATE_DELAY=10s"
 IN_MEMBER = "timeout 20 docker exec $(docker ps -qf name=pg_member | head -n 1)"
 DEAD_HOST_LIMIT_S = 10
+SWITCHOVER_LIMIT_S = 4
 
 
 @dataclass
@@ -42,7 +43,8 @@ class Swarm:
 
     def primary(self) -> str:
         """Wait until the group is healthy, and return the host of its primary."""
-        status = json.loads(self.on_any(f"{IN_MEMBER} quorate status pg-main --check --output json"))
+        command = f"{IN_MEMBER} quorate status pg-main"
+        status = json.loads(self.on_any(f"{command} --check > /dev/null; {command} --output json"))
         return status["leader"].removeprefix("pg-")
 
     def rows(self, table: str, host: str = "*") -> list[tuple[float, str, str]]:
@@ -50,11 +52,14 @@ class Swarm:
         lines = (line.split() for file in self.directory.glob(f"out/{table}.{host}") for line in file.read_text().split("\n")[:-1])
         return sorted((float(wall_s), timeline, identity) for identity, wall_s, timeline in lines)
 
-    def verify(self, event: str, since_wall_s: float, without: str = "") -> float:
-        """Wait until the clients write, and compare the rows. Return the longest time without a write of any client."""
+    def verify(self, event: str, since_wall_s: float, without: str = "", *, is_back: bool = False) -> float:
+        """Wait until the clients write, and compare the rows. Return the longest time without a write of a client on another host."""
+        if is_back:
+            self.primary()
         now_wall_s = time.time()
         clients = [name for name in NAMES if name != without]
-        eventually(lambda: all(self.rows("orders", name)[-1:] > [(now_wall_s + 1,)] for name in clients), 180, f"writes after {event}")
+        awaited = NAMES if is_back else clients
+        eventually(lambda: all(self.rows("orders", name)[-1:] > [(now_wall_s + 1,)] for name in awaited), 180, f"writes after {event}")
         acknowledged = {identity for _, _, identity in self.rows("orders")}
         primary = self.hosts[max(NAMES, key=lambda name: self.rows("probes", name)[-1:])]
         assert acknowledged <= set(retry_until_output(primary, f"{IN_MEMBER} psql -U postgres -Atc 'TABLE orders' shop").split())
@@ -98,7 +103,7 @@ def swarm() -> Iterator[Swarm]:
         yield swarm
         for docker in hosts.values():
             if docker.host.is_up:
-                logs = "docker ps -a; docker ps -qf name=pg_ | xargs -n 1 docker logs --tail 25 2>&1 | cut -c -300"
+                logs = "docker ps -a; docker ps -qf name=pg_ | xargs -n 1 docker logs --tail 60 2>&1 | grep -v INSERT | cut -c -300"
                 print(docker.try_shell(f"{IN_MEMBER} quorate status || true; {logs}").stdout)  # noqa: T201 - shown after a failure
 
 
@@ -110,34 +115,35 @@ def test_no_row_is_lost_and_there_is_never_a_second_writer(swarm: Swarm) -> None
     dead.host.crash()
     outage_s = swarm.verify("a dead host", since_wall_s, without=dead.host.name)
     assert outage_s <= DEAD_HOST_LIMIT_S or not os.environ.get("QUORATE_TIMED")
+    since_wall_s = time.time()
     dead.host.boot()
     dead.start_docker()
-    swarm.verify("its return", since_wall_s)
+    swarm.verify("its return", since_wall_s, without=dead.host.name, is_back=True)
 
     name = swarm.primary()
     since_wall_s = time.time()
     swarm.network.link(name, up=False)
     swarm.on_any(f"timeout 10 docker node inspect -f '{{{{.Status.State}}}}' {name} | grep -x down", without=name)
     swarm.verify("a host that is cut off", since_wall_s, without=name)
+    since_wall_s = time.time()
     swarm.network.link(name, up=True)
-    swarm.verify("its return", since_wall_s)
+    swarm.verify("its return", since_wall_s, without=name, is_back=True)
 
-    swarm.primary()
     manager = swarm.hosts[swarm.on_any("docker node ls --format '{{.ManagerStatus}} {{.Hostname}}' | sed -n 's/^Leader //p'")]
     since_wall_s = time.time()
     manager.host.stop_unit("docker", signal.SIGKILL)  # its containers keep running
     swarm.on_any(f"timeout 10 docker node inspect -f '{{{{.Status.State}}}}' {manager.host.name} | grep -x down", without=manager.host.name)
     swarm.verify("a lost manager", since_wall_s, without=manager.host.name)
+    since_wall_s = time.time()
     manager.start_docker()
-    swarm.verify("its return", since_wall_s)
+    swarm.verify("its return", since_wall_s, without=manager.host.name, is_back=True)
 
-    swarm.primary()
     since_wall_s = time.time()
     swarm.on_any(f"cd {swarm.directory}; {VARIABLES} MEMBER_IMAGE={REGISTRY}/member:2; docker stack deploy -c stack.yaml pg")
     for docker in swarm.hosts.values():
         assert retry_until_output(docker, f"{IN_MEMBER} printenv RELEASE") == "2"
     swarm.primary()
-    swarm.verify("a new image", since_wall_s)
+    assert swarm.verify("a new image", since_wall_s) <= SWITCHOVER_LIMIT_S or not os.environ.get("QUORATE_TIMED")
 
     since_wall_s = time.time()
     for docker in swarm.hosts.values():

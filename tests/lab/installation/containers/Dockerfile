@@ -12,7 +12,8 @@ STOPSIGNAL SIGINT
 USER nobody
 
 FROM debian-tree AS python
-RUN rm -r /usr/lib/postgresql && userdel postgres && python3 -m zipfile -e /wheels/pip-*.whl /usr/lib/python3/dist-packages
+RUN rm -r /usr/lib/postgresql && userdel postgres && python3 -m zipfile -e /wheels/pip-*.whl /usr/lib/python3/dist-packages \
+ && install -D -m 644 /usr/lib/python3/dist-packages/pip/_vendor/certifi/cacert.pem /etc/ssl/certs/ca-certificates.crt
 ENV PIP_NO_INDEX=1 PIP_FIND_LINKS=/wheels
 
 FROM debian-tree AS postgres-base

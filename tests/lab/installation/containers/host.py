@@ -18,6 +18,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+from tests.install.conda import install_for_all_users
 from tests.lab.network import ROOT, Host, Network
 from tests.lab.priority import container_cgroup, high_cpu_share
 from tests.plugins.left_out import require_part
@@ -146,7 +147,8 @@ def make_images(docker: DockerHost) -> None:
 
 def make_postgres_image(docker: DockerHost, version: int) -> str:
     """Build the substitute for the image of the oldest or the newest Postgres, and return its name. From 18 on, its paths differ."""
-    prefix = require_part(f"PostgreSQL {version}").resolve().parents[1]
+    require_part(f"PostgreSQL {version}")
+    prefix = install_for_all_users(f"postgresql={version}")
     data_dir, volume = (
         (f"/var/lib/postgresql/{version}/docker", "/var/lib/postgresql") if version >= 18 else ("/var/lib/postgresql/data",) * 2
     )
@@ -155,7 +157,6 @@ def make_postgres_image(docker: DockerHost, version: int) -> str:
     settings = "listen_addresses = '*'\\nunix_socket_directories = '/var/run/postgresql'"
     lines = (
         f"RUN tar -xf /{archive.name} && rm /{archive.name} /usr/bin/psql /usr/bin/pg_* /usr/bin/createdb",
-        f"RUN chmod o+rx {' '.join(map(str, prefix.parents))}",
         f'RUN echo "{settings}" >> {prefix}/share/postgresql.conf.sample && install -d -o postgres -g postgres -m 1777 {volume}',
         "RUN ln -s /run/postgresql/.s.PGSQL.5432 /tmp/",  # where this build's libpq looks
         f"ENV PG_MAJOR={version} PGDATA={data_dir} PATH=/usr/local/bin:/usr/sbin:/usr/bin:{prefix}/bin",

@@ -151,14 +151,14 @@ def _print_plan(inspection: Inspection) -> None:
 
 
 def _convert_group(project: Project, draft: StackDraft, output: Path, answers: Keys, older: Adoption, *, apply: bool) -> None:
-    adoption = inspect_older_group(project, older)
-    files = assemble(project, draft, output, answers, adoption)
-    echo(f"The members of {older.group} have sidecars, which Docker may not start after a reboot. The group can be converted:")
+    echo(f"The members of {older.group} have sidecars, which Docker may not start after a reboot. A conversion replaces them:")
     echo(f"  {' and '.join(older.members)} keep their data, and each runs its own agent. That restarts the database once.")
     echo(f"  The `command` of {older.service} takes effect again.")
     if not apply:
         echo(NOTHING_CHANGED)
         return
+    adoption = inspect_older_group(project, older)
+    files = assemble(project, draft, output, answers, adoption)
     _rehearse(project, files, adoption)
     try:
         _start_group(project, files, adoption)

@@ -12,6 +12,7 @@ def haproxy_configuration(adoption: Adoption) -> str:
     socket = f".s.PGSQL.{adoption.port}"
     servers = "".join(f"    server {member} {adoption.address(member)}:{adoption.port}\n" for member in adoption.members)
     local_servers = "".join(f"    server {member} /run/{member}/{socket} track primary/{member}\n" for member in adoption.members)
+    choices = "".join(f"    use-server {member} if {{ srv_is_up(leader/{member}) }}\n" for member in adoption.members)
     loopback = "    use_backend local if { src 127.0.0.1 }\n" if adoption.trusts_loopback else ""
     return f"""\
 {MARKER}. HAProxy sends each client to the member whose agent reports that it is the primary.
@@ -27,7 +28,6 @@ defaults
     timeout connect 2s
     timeout client 24d
     timeout server 24d
-    timeout check 2s
     default-server on-marked-down shutdown-sessions
 
 listen primary
@@ -35,14 +35,21 @@ listen primary
     # A server counts as up until its first check, so the first clients of a new process wait for that.
     tcp-request inspect-delay 3s
     tcp-request content accept if {{ date(-3),sub(proc.started) gt 0 }} || WAIT_END
-{loopback}    option httpchk HEAD /groups/{adoption.group}/leader
-    default-server check port {API_PORT} inter 500ms rise 1 fall 3
+{loopback}    # A server keeps its clients while its agent restarts. New clients prefer the one that has just been confirmed.
+    option httpchk HEAD /groups/{adoption.group}/leader
+    timeout check 1s
+    default-server check port {API_PORT} inter 500ms rise 1 fall 7
+{choices}{servers}
+backend leader
+    option httpchk HEAD /groups/{adoption.group}/leader
+    timeout check 1s
+    default-server check port {API_PORT} inter 500ms rise 1 fall 1
 {servers}
 listen local
     bind {SOCKET_DIRS[0]}/{socket} mode 777
     tcp-request inspect-delay 3s
     tcp-request content accept if {{ date(-3),sub(proc.started) gt 0 }} || WAIT_END
-{local_servers}
+{choices}{local_servers}
 frontend health
     mode http
     bind 127.0.0.1:{PROXY_HEALTH_PORT}

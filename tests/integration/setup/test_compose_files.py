@@ -145,7 +145,9 @@ def test_group_inherits_from_the_file_that_has_the_database(capsys: pytest.Captu
     before = resolved("")["services"]
     project = read_project([Path("compose.yaml")])
     assert uninherited_keys(project, project.services["db"]) == []
-    write_adoption(Path("quorate/quorate.yaml"), Adoption("db", "postgres", 5432, 999, 999, "/pg", "/pg", "", "192.0.2"))
+    write_adoption(
+        Path("quorate/quorate.yaml"), Adoption("db", "postgres", 5432, 999, 999, "/pg", "/pg", "", "192.0.2", has_sidecars=False)
+    )
     after = resolved(*init("--from compose.yaml", capsys))["services"]
     assert (after["app"], after["db"]["ports"], after["db-1"]["image"]) == (before["app"], before["db"]["ports"], "postgres:17")
     write({"prod.yaml": "services: {db: {image: 'postgres:16'}}"})
@@ -157,11 +159,12 @@ def test_group_on_etcd_has_three_servers_at_the_configured_urls(capsys: pytest.C
     write({"compose.yaml": DATABASE, ".env": "QUORATE_ETCD_IMAGE=etcd:local"})
     assert run(["init", "--from", "compose.yaml", "--coordinator", "etcd"]) == 64, "there is no group"
     write_adoption(
-        Path("quorate/quorate.yaml"), Adoption("db", "postgres", 5432, 999, 999, "/pg", "/pg", "", "192.0.2", coordinator="etcd")
+        Path("quorate/quorate.yaml"),
+        Adoption("db", "postgres", 5432, 999, 999, "/pg", "/pg", "", "192.0.2", coordinator="etcd", has_sidecars=False),
     )
     assert run(["init", "--from", "compose.yaml", "--coordinator", "consul"]) == 64, "the group has another coordinator"
     services = resolved(*init("--from compose.yaml", capsys))["services"]
-    servers = [services[name] for name in sorted(services["db-1-quorate"]["depends_on"]) if name != "db-1"]
+    servers = [services[name] for name in sorted(services["quorate"]["depends_on"])]
     urls = [f"http://{server['networks']['quorate']['ipv4_address']}:2379" for server in servers]
     assert urls == [f"http://192.0.2.{number}:2379" for number in (21, 22, 23)]
     assert [server["environment"]["ETCD_ADVERTISE_CLIENT_URLS"] for server in servers] == urls

@@ -116,12 +116,15 @@ def test_agent_is_independent_of_its_server(stack: ShopStack) -> None:
     find_agent = "docker top $(docker compose ps -q db-1) -ww -o pid,ni,args | awk '$NF == \"agent\" && /python/ {print $1, $2}'"
     pid, niceness = stack.shell(find_agent).split()
     assert niceness == "-20"
-    stack.shell(f"kill -9 {pid}")
-    eventually(lambda: stack.shell(find_agent).split()[:1] not in ([], [pid]), 60, "the agent has restarted")
+    session = "docker compose exec -T backend psql -Atc 'SELECT pg_sleep(8), 1'"
+    assert stack.shell(f"{session} & sleep 2; kill -9 {pid}; wait $!") == "|1"
+    assert stack.shell(find_agent).split()[0] != pid
     stack.wait_until_healthy()
 
-    storm = "echo 'SELECT count(*) FROM generate_series(1, 1000000) WHERE random() < 0;' | timeout 30 pgbench -n -c 100 -T 25 -f -"
-    assert stack.attempt(f'docker compose exec -T backend sh -c "{storm}"')[0] in (0, 124)
+    storm = (
+        "echo 'SELECT count(*) FROM generate_series(1, 1000000) WHERE random() < 0;' | PGCONNECT_TIMEOUT=60 pgbench -n -c 100 -T 25 -f -"
+    )
+    stack.shell(f'docker compose exec -T backend sh -c "{storm}"')
     stack.assert_no_row_is_lost()
     assert stack.query("SELECT pg_postmaster_start_time()") == started
     assert "service.suspended" not in stack.shell("docker compose logs db-1")

@@ -146,7 +146,9 @@ class Check(abc.ABC, Generic[OptionsT]):
     default_level: ClassVar[Level] = Level.LIVENESS
     """The level of a check without `level`. It applies only to built-in types, because an agent may never import a plugin."""
     option_levels: ClassVar[Mapping[Level, Sequence[str]]] = {}
-    """The options that have no effect below a level, which `config check` reports. It too applies only to built-in types."""
+    """The options that have no effect below a level. They raise the default level. It too applies only to built-in types."""
+    adapts_default_level: ClassVar[bool] = False
+    """Without `level`, it tests those options at its default level, which they therefore do not raise."""
     measurements: ClassVar[Sequence[Measurement[Any]]] = ()
     part: ClassVar[str] = ""
     """The component under which the check is listed at /health/PART, in addition to /health."""

@@ -22,6 +22,7 @@ from agent.toolkit.option_types import Duration
 from agent.toolkit.text import clean
 from agent.toolkit.units import parse_duration_s
 from checks.base import CheckOptions, Facts, Level, Measurement, Result, Status, Unit
+from checks.default_level import DefaultLevelOptions
 from checks.findings import Cause, Finding, conclude, degraded, healthy, joined, unhealthy
 from checks.http_client import BaseUrl, HttpClient, HttpSession, parse_json
 from checks.network import ProbeFailed, Progress, Reason, TargetCheck, unless_untestable
@@ -35,7 +36,7 @@ _HEARTBEAT_S = 1.0
 T = TypeVar("T")
 
 
-class ConsulOptions(TlsCheckOptions):
+class ConsulOptions(TlsCheckOptions, DefaultLevelOptions):
     """Options of `type: consul`."""
 
     url: BaseUrl = "http://127.0.0.1:8500"
@@ -168,6 +169,8 @@ consul:
             facts = ConsulFacts(leader)
             if self.level is Level.LIVENESS:
                 return Result(Status.HEALTHY, f"{session.name} is responding{'' if leader else ', but has no leader'}", facts=facts)
+            if self.options.has_default_level:
+                progress.trigger_status = Status.HEALTHY
             if not leader:
                 return unhealthy(Cause.NO_LEADER, f"{session.name} has no leader and cannot accept writes").result(facts)
             peers = _parse(_TEXTS, await session.get("/v1/status/peers"), session.name)

@@ -131,6 +131,7 @@ class DockerCheck(TargetCheck[DockerOptions]):
     options_model: ClassVar[type[CheckOptions]] = DockerOptions
     levels: ClassVar[frozenset[Level]] = frozenset(Level)
     option_levels: ClassVar = {Level.DEEP: ("image",)}
+    adapts_default_level: ClassVar[bool] = True
     measurements = MEASUREMENTS
     asks: ClassVar[str] = "a Docker container, or the replicas of a Compose or Swarm service"
     example: ClassVar[str] = """\

@@ -17,14 +17,15 @@ from pydantic.dataclasses import dataclass as parsed
 from agent.toolkit.clients.etcd_api import METRIC_PREFIXES, ServerMetrics, parse_metrics
 from agent.toolkit.option_types import Duration
 from agent.toolkit.text import clean, pluralise, size_text
-from checks.base import CheckOptions, Facts, Level, Measurement, Result, Unit
+from checks.base import CheckOptions, Facts, Level, Measurement, Result, Status, Unit
+from checks.default_level import DefaultLevelOptions
 from checks.findings import Cause, Finding, conclude, degraded, healthy, joined, unhealthy
 from checks.http_client import BaseUrl, HttpClient, HttpSession, parse_json
 from checks.network import ProbeFailed, Progress, Reason, TargetCheck
 from checks.tls_trust import TlsCheckOptions
 
 
-class EtcdOptions(TlsCheckOptions):
+class EtcdOptions(TlsCheckOptions, DefaultLevelOptions):
     """Options of `type: etcd`."""
 
     url: BaseUrl = "http://127.0.0.1:2379"
@@ -119,8 +120,10 @@ etcd:
     async def _probe_target(self, progress: Progress) -> Result:
         async with self._client.open(progress) as session:
             if self.level is Level.LIVENESS:
-                version = parse_json(_VERSION, await session.get("/version"), session.name).etcdserver
-                return healthy(f"{session.name} is responding (version {clean(version, 40)})").result(EtcdFacts())
+                return await _probe_liveness(session)
+            if self.options.has_default_level:
+                await _probe_liveness(session)
+                progress.trigger_status = Status.HEALTHY
             metrics = await _metrics(session)
             if not metrics.has_leader:
                 return unhealthy(Cause.NO_LEADER, f"{session.name} has no leader and cannot accept writes").result(EtcdFacts(metrics))
@@ -154,6 +157,11 @@ etcd:
         if latency_s > options.slow_after:
             sentence = f"a request through the quorum took {latency_s * 1000:.0f} ms (slow_after: {options.slow_after * 1000:g} ms)"
             yield degraded(Cause.SLOW_RESPONSE, sentence)
+
+
+async def _probe_liveness(session: HttpSession) -> Result:
+    version = parse_json(_VERSION, await session.get("/version"), session.name).etcdserver
+    return healthy(f"{session.name} is responding (version {clean(version, 40)})").result(EtcdFacts())
 
 
 def _size(metrics: ServerMetrics) -> str:

@@ -161,6 +161,11 @@ def conclude(findings: Iterable[Finding], sentence: str, facts: Facts | None = N
     return Result(status, sentence, facts=facts, causes=causes, is_alert_only=is_alert_only)
 
 
+def trigger_status_of(result: Result) -> Status:
+    """Return the status of a run as failovers, remediations and traffic splits see it."""
+    return result.trigger_status or (Status.UNKNOWN if result.is_alert_only else result.status)
+
+
 def extend(result: Result, finding: Finding, facts: Facts | None) -> Result:
     """Return `result` with a further finding, and with other facts."""
     earlier = (Finding(result.status, result.sentence, Cause(cause), result.is_alert_only) for cause in result.causes)

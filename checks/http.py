@@ -121,6 +121,7 @@ class HttpCheck(TargetCheck[HttpOptions]):
     options_model: ClassVar[type[CheckOptions]] = HttpOptions
     levels: ClassVar[frozenset[Level]] = frozenset(Level)
     option_levels: ClassVar = {Level.DEEP: ("degraded_before_expiry",)}
+    adapts_default_level: ClassVar[bool] = True
     measurements = MEASUREMENTS
     asks: ClassVar[str] = "an HTTP endpoint: status code, JSON or text in the body, response time and certificate expiry"
     example: ClassVar[str] = """\

@@ -10,8 +10,8 @@ from typing import Annotated, Any
 
 from pydantic import Field
 
-from checks.base import CheckOptions, Facts, Measurement
-from checks.findings import Cause, Finding, degraded, healthy, unhealthy
+from checks.base import CheckOptions, Facts, Measurement, Result
+from checks.findings import Cause, Finding, degraded, extend, healthy, unhealthy
 
 Limit = Annotated[float, Field(allow_inf_nan=False)]
 _RULES = (
@@ -83,3 +83,8 @@ def with_value(measurements: Sequence[Measurement[Any]], value: Measurement[Valu
 
     of_value = replace(value, read=lambda facts: value.read(facts) if isinstance(facts, ValueFacts) else None)
     return (*map(of_server, measurements), of_value)
+
+
+def add_value(result: Result, reading: tuple[Finding, float | None] | None) -> Result:
+    """Return `result` with the finding and the value of the user's query or queue, if that was read."""
+    return result if reading is None else extend(result, reading[0], ValueFacts(reading[1], result.facts))

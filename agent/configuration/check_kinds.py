@@ -22,6 +22,7 @@ from checks.base import AnyCheck, CheckOptions, Level
 from checks.default_level import DefaultLevelOptions
 from checks.loading import KindUnavailable, is_plugin, known_kinds, load_kind
 
+_LEVELS = tuple(Level)
 _ASKS_FOR_NOTHING = (None, 0, (), "", "any")
 load_kind_cached = functools.cache(load_kind)
 """Cached, so that the installed packages are searched once for each check type instead of once for each check."""
@@ -98,13 +99,15 @@ def _uses_default_level(entry: CheckEntry) -> bool:
 
 
 def with_default_levels(configuration: Configuration) -> Configuration:
-    """Return a copy of a valid configuration in which each built-in check without `level` has its type's default level."""
+    """Return a copy of a valid configuration in which each built-in check without `level` has a level that tests its options."""
     checks = {name: _with_default_level(entry) for name, entry in configuration.checks.items() if _uses_default_level(entry)}
     return configuration.model_copy(update={"checks": configuration.checks | checks})
 
 
 def _with_default_level(entry: CheckEntry) -> CheckEntry:
-    entry = entry.model_copy(update={"level": load_kind_cached(entry.type).default_level})
+    kind = load_kind_cached(entry.type)
+    needed = () if kind.adapts_default_level else (level for _, level in _needed_levels(entry))
+    entry = entry.model_copy(update={"level": max((kind.default_level, *needed), key=_LEVELS.index)})
     if isinstance(entry.options, DefaultLevelOptions):
         entry.cache_options(entry.options.at_default_level())
     return entry
@@ -117,8 +120,13 @@ def ignored_options(entry: CheckEntry) -> Iterator[tuple[str, Level]]:
         return
     if isinstance(options, DefaultLevelOptions) and options.has_default_level:  # such a check tests whatever is configured
         return
-    levels = tuple(Level)
+    yield from ((key, level) for key, level in _needed_levels(entry) if _LEVELS.index(level) > _LEVELS.index(entry.level))
+
+
+def _needed_levels(entry: CheckEntry) -> Iterator[tuple[str, Level]]:
+    """Yield each option that asks for a test above liveness, with the level of that test."""
+    options = entry.options
     for level, keys in load_kind_cached(entry.type).option_levels.items():
-        for key in keys if levels.index(level) > levels.index(entry.level) else ():
-            if key in options.model_fields_set and getattr(options, key) not in _ASKS_FOR_NOTHING:
+        for key in keys:
+            if options is not None and key in options.model_fields_set and getattr(options, key) not in _ASKS_FOR_NOTHING:
                 yield key, level

@@ -40,6 +40,7 @@ from agent.toolkit.clock import Clock
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.threads import in_thread
 from checks.base import Status
+from checks.default_level import DefaultLevelOptions
 
 
 class ResultExchange:
@@ -252,7 +253,11 @@ def _reported_check(need: str, state: CheckState, configured_at: Instant, now: I
         return replace(reported, gate_status=state.for_gates.status, gate_for_s=_elapsed_s(state.for_gates.since, now))
     part_state = state.parts.get(part)
     if part_state is not None:
-        return ReportedCheck(part_state.status, _elapsed_s(part_state.since, now), sentence[:MAX_MESSAGE_LENGTH])
+        reported = ReportedCheck(part_state.status, _elapsed_s(part_state.since, now), sentence[:MAX_MESSAGE_LENGTH])
+        options = state.scheduled.check.options
+        if isinstance(options, DefaultLevelOptions) and options.has_default_level:  # no liveness test has components
+            return replace(reported, status=Status.UNKNOWN, gate_status=reported.status, gate_for_s=reported.for_s)
+        return reported
     is_missing = state.facts is not None
     if is_missing:
         sentence = f"{check} has no part {part} (available: {', '.join(sorted(state.parts)) or 'none'})"

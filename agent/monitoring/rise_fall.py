@@ -99,11 +99,6 @@ def gate_status_of(result: Result) -> Status:
     return Status.UNKNOWN if result.is_alert_only else result.status
 
 
-def trigger_status_of(result: Result) -> Status:
-    """Return the status of a run as failovers, remediations and traffic splits see it."""
-    return result.trigger_status or gate_status_of(result)
-
-
 def _step(before: ComponentState, status: Status, now: Instant) -> ComponentState:
     verdict = before.verdict.step(status)
     if verdict is before.verdict and not before.missed:

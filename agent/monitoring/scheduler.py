@@ -18,7 +18,7 @@ import structlog
 
 from agent.decision.severity import SKIPPED, Severity
 from agent.monitoring.probing import Bug, Outcome, Prober
-from agent.monitoring.rise_fall import ComponentState, RiseFall, gate_status_of, step_component, step_parts, trigger_status_of
+from agent.monitoring.rise_fall import ComponentState, RiseFall, gate_status_of, step_component, step_parts
 from agent.monitoring.timetable import Timetable
 from agent.monitoring.worker.pool import PARALLEL, WorkerCheck
 from agent.toolkit.clock import Clock
@@ -26,7 +26,7 @@ from agent.toolkit.instant import Instant
 from agent.toolkit.restarting import start_loop
 from agent.toolkit.waiting import cancel_and_wait
 from checks.base import AnyCheck, Facts, Result, Status
-from checks.findings import Cause
+from checks.findings import Cause, trigger_status_of
 from checks.measuring import NOTHING_MEASURED, Measured
 
 MAX_LOGGED_BUGS = 10

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Annotated, ClassVar, Self
@@ -28,6 +29,8 @@ from checks.cloudspace.kubeconfig import read_kubeconfig
 from checks.cloudspace.provider import CachedProvider, ProviderState
 from checks.cloudspace.provider_kubernetes import KubernetesOptions
 from checks.cloudspace.providers import AnyProvider
+from checks.default_level import DefaultLevelOptions
+from checks.findings import trigger_status_of
 from checks.http_client import BaseUrl, HttpClient, HttpUrl, StatusCodes
 from checks.network import Failure, ProbeFailed, Progress, Reason, attempt, run_probe
 from checks.secret_file import at_most_one
@@ -37,7 +40,7 @@ _GRACE_S = 0.5
 """Each request enforces the deadline itself. This is extra time for evaluating the results."""
 
 
-class CloudspaceOptions(TlsCheckOptions):
+class CloudspaceOptions(TlsCheckOptions, DefaultLevelOptions):
     """Options of `type: cloudspace`. The TLS keys apply to `url`."""
 
     cloudspace: Annotated[str, Field(pattern=r"^[A-Za-z0-9]([A-Za-z0-9._-]{0,251}[A-Za-z0-9])?$")]
@@ -164,7 +167,13 @@ runners:
         name = options.cloudspace
         self._target = f"{name}'s cluster API"
         provider = options.provider or KubernetesOptions()
-        settings = PollSettings(provider.labels, options.pods_wait, options.building_takes, liveness_only=level is Level.LIVENESS)
+        settings = PollSettings(
+            provider.labels,
+            options.pods_wait,
+            options.building_takes,
+            liveness_only=level is Level.LIVENESS,
+            liveness_first=options.tests_liveness_first(level),
+        )
         self._cluster = ClusterClient(name, ClusterAuth(self._target, _access_loader(options)), settings)
         self._provider = CachedProvider(provider.connect(name), provider.ask_every)
         self._service = HttpClient(options.service_url or "", options.service_url or "", Tls())
@@ -172,9 +181,10 @@ runners:
 
     async def probe(self, timeout_s: float, log: RunLog) -> Result:
         progress = Progress(log)
-        return await run_probe(self._target, timeout_s + _GRACE_S, progress, self._probe(timeout_s, log))
+        return await run_probe(self._target, timeout_s + _GRACE_S, progress, self._probe(timeout_s, progress))
 
-    async def _probe(self, timeout_s: float, log: RunLog) -> Result:
+    async def _probe(self, timeout_s: float, progress: Progress) -> Result:
+        log = progress.log
         polled, service_failure, provider_state = await asyncio.gather(
             self._cluster.poll(Progress(log, timeout_s=timeout_s)),
             self._probe_service(timeout_s, Progress(log)),
@@ -184,6 +194,10 @@ runners:
         facts = reading.facts
         if facts.cluster is not None and facts.pools:
             self._was_complete = facts.ready >= facts.wanted or (self._was_complete and facts.ready > 0)
+        if self.options.tests_liveness_first(self.level):
+            api_failure = self._cluster.livez_failure if self._cluster.has_livez_answered else reading.api_failure
+            liveness = Reading(replace(facts, pools=(), provider=None), Level.LIVENESS, api_failure, service_failure)
+            progress.trigger_status = trigger_status_of(evaluate(liveness))
         return evaluate(reading)
 
     # ------------------------------------------------------------ requests

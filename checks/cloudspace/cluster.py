@@ -118,6 +118,7 @@ class PollSettings:
     nodes_join_s: float = 1800.0
     """Younger nodes that have never been ready, or still have a startup taint, are not counted."""
     liveness_only: bool = False
+    liveness_first: bool = False
 
 
 class ClusterClient:
@@ -129,6 +130,9 @@ class ClusterClient:
         self._settings = settings
         self._now_wall_s: float | None = None
         self._api: ApiSession | None = None
+        self.has_livez_answered = False
+        """Whether the last poll has had an answer to /livez before it listed the nodes."""
+        self.livez_failure: Failure | None = None
 
     @property
     def has_responded(self) -> bool:
@@ -138,6 +142,7 @@ class ClusterClient:
     async def poll(self, progress: Progress) -> Snapshot | Failure:
         """Poll the cluster within `progress.timeout_s`. A cluster that is too large to be listed in that time is not down."""
         self._api = None
+        self.has_livez_answered = False
         target = self._auth.target
         timeout_s = progress.timeout_s
         result = await attempt(target, timeout_s, progress, self._poll_with_valid_credentials(progress))
@@ -157,12 +162,25 @@ class ClusterClient:
         async with self._auth.open(progress, self._now_wall_s) as (http, credentials):
             api = self._api = ApiSession(self._name, http, credentials)
             if self._settings.liveness_only:
-                cluster = Cluster(server_time_of(await api.get("/livez", "read /livez"), http.name))
+                cluster = await _read_livez(api)
             else:
+                if self._settings.liveness_first:
+                    await self._test_liveness(api)
                 cluster = await self._add_pods(api, await self._read_nodes(api))
         assert api.first_response is not None
         self._now_wall_s = cluster.now_wall_s
         return Snapshot(cluster, api.first_response.took_s, credentials.expiry_to_report(cluster.now_wall_s), credentials.source)
+
+    async def _test_liveness(self, api: ApiSession) -> None:
+        """An account that may not read /livez may still list the nodes."""
+        self.livez_failure = None
+        try:
+            await _read_livez(api)
+        except ProbeFailed as error:
+            if isinstance(error, RejectedError) or error.failure.reason is not Reason.LOGIN:
+                raise
+            self.livez_failure = error.failure
+        self.has_livez_answered = True
 
     async def _read_nodes(self, api: ApiSession) -> Cluster:
         """List the nodes. They are not read from the server's cache, which would hide a failure of etcd."""
@@ -209,6 +227,10 @@ class ClusterClient:
                 [pod for pod in overdue if (condition := _scheduling(pod)) and condition.reason == "Unschedulable"], now_wall_s
             ),
         )
+
+
+async def _read_livez(api: ApiSession) -> Cluster:
+    return Cluster(server_time_of(await api.get("/livez", "read /livez"), api.http.name))
 
 
 def _node(item: _Node, pool_labels: Sequence[str]) -> Node:

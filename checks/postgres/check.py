@@ -21,7 +21,8 @@ from agent.toolkit.clients.postgres_sessions import bounded_sql
 from agent.toolkit.option_types import Duration, Size
 from agent.toolkit.text import pluralise, size_text
 from checks.base import CheckOptions, Level, Result, Status
-from checks.findings import Cause, Finding, conclude, degraded, extend, healthy, joined, unhealthy
+from checks.default_level import DefaultLevelOptions
+from checks.findings import Cause, Finding, conclude, degraded, extend, healthy, joined, trigger_status_of, unhealthy
 from checks.network import ProbeFailed, Progress, Reason, TargetCheck, unless_untestable
 from checks.postgres.client import Connection, Target, accepts_new_connections, parse_target, query_value
 from checks.postgres.facts import USABLE_CONNECTIONS_SQL, PostgresFacts, ReceiverFacts
@@ -30,7 +31,7 @@ from checks.postgres.pool import PooledConnection
 from checks.postgres.query import QUERY_VALUE, run_query
 from checks.postgres.statistics import MEASUREMENTS, DeepFacts, read_database_sizes, read_statistics, read_status
 from checks.secret_file import at_most_one, secret_of
-from checks.thresholds import Thresholds, ValueFacts, with_value
+from checks.thresholds import Thresholds, add_value, with_value
 
 _READINESS_SQL = f"""SELECT ARRAY[pg_is_in_recovery(), current_setting('default_transaction_read_only') = 'on',
     (SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend') >= {USABLE_CONNECTIONS_SQL}]"""  # noqa: S608 (made of constants)
@@ -54,7 +55,7 @@ def _validate_dsn(value: str) -> str:
     return value
 
 
-class PostgresOptions(Thresholds):
+class PostgresOptions(Thresholds, DefaultLevelOptions):
     """Options of `type: postgres`."""
 
     dsn: Annotated[str, AfterValidator(_validate_dsn)]
@@ -114,7 +115,7 @@ pg-lag:
     def __init__(self, level: Level, options: PostgresOptions) -> None:
         self._target = parse_target(options.dsn)
         super().__init__(level, options, self._target.name)
-        self._pooled = PooledConnection(accepts_new_connections if level is Level.LIVENESS else None)
+        self._pooled = PooledConnection(accepts_new_connections if level is Level.LIVENESS or options.has_default_level else None)
         self._sizes: Mapping[str, int | None] | None = None
         self._sizes_due_s = 0.0
 
@@ -126,13 +127,25 @@ pg-lag:
         return await self._pooled.run(target, progress, lambda connection: self._probe_connection(connection, target, progress))
 
     async def _probe_connection(self, connection: Connection, target: Target, progress: Progress) -> Result:
-        probe = {Level.LIVENESS: _probe_liveness, Level.READINESS: self._probe_readiness, Level.DEEP: self._probe_deep}[self.level]
+        options = self.options
+        progress.trigger_status = None  # this may be a second attempt, on a new connection
+        is_staged = options.tests_liveness_first(self.level)
+        result = await self._probe_level(Level.LIVENESS if is_staged else self.level, connection, target, progress)
+        value = None
+        if options.query is not None and result.status is not Status.UNHEALTHY:
+            value = await run_query(connection, options.query, options, target.name, progress)
+        if is_staged:
+            liveness = add_value(result, value)
+            progress.trigger_status = trigger_status_of(liveness)
+            if liveness.status is Status.UNHEALTHY:
+                return liveness
+            result = await self._probe_level(self.level, connection, target, progress)
+        return add_value(result, value)
+
+    async def _probe_level(self, level: Level, connection: Connection, target: Target, progress: Progress) -> Result:
+        probe = {Level.LIVENESS: _probe_liveness, Level.READINESS: self._probe_readiness, Level.DEEP: self._probe_deep}[level]
         outcome = await unless_untestable(probe(connection, target, progress))
-        result = outcome.result() if isinstance(outcome, Finding) else outcome
-        if self.options.query is None or result.status is Status.UNHEALTHY:
-            return result
-        finding, value = await run_query(connection, self.options.query, self.options, target.name, progress)
-        return extend(result, finding, ValueFacts(value, result.facts))
+        return outcome.result() if isinstance(outcome, Finding) else outcome
 
     async def _probe_readiness(self, connection: Connection, target: Target, progress: Progress) -> Result:
         progress.enter("querying the role")

@@ -15,7 +15,8 @@ from pydantic import AfterValidator, Field, model_validator
 from agent.toolkit.option_types import Duration, Size
 from agent.toolkit.text import pluralise, size_text
 from checks.base import CheckOptions, Level, Result, Status
-from checks.findings import Cause, Finding, conclude, degraded, extend, healthy, joined, unhealthy, worst_first
+from checks.default_level import DefaultLevelOptions
+from checks.findings import Cause, Finding, conclude, degraded, healthy, joined, trigger_status_of, unhealthy, worst_first
 from checks.network import ProbeFailed, Progress, Reason, parse_host, unless_untestable, validated_by
 from checks.redis.access import AccessCheck, AccessOptions
 from checks.redis.client import DEFAULT_PORT, Refused, Session, Target, network_target, parse_url
@@ -23,7 +24,7 @@ from checks.redis.cluster import cluster_findings
 from checks.redis.facts import LinkFacts, MemoryFacts, RedisFacts, Role
 from checks.redis.queue import QUEUE_LENGTH, read_queue
 from checks.redis.statistics import MEASUREMENTS, MeasuredFacts, parse_measured
-from checks.thresholds import Thresholds, ValueFacts, with_value
+from checks.thresholds import Thresholds, add_value, with_value
 
 ALMOST_FULL_SHARE = 0.9
 """The share of maxclients in use that counts as degraded, and of maxmemory unless any key may be evicted."""
@@ -32,7 +33,7 @@ _NONFATAL_PING_ERRORS = frozenset({"MISCONF", "MASTERDOWN", "NOREPLICAS"})
 """The errors with which a server that is alive, but impaired, may reply to PING."""
 
 
-class RedisOptions(AccessOptions, Thresholds):
+class RedisOptions(AccessOptions, Thresholds, DefaultLevelOptions):
     """Options of `type: redis`."""
 
     url: Annotated[str, validated_by(parse_url)] | None = None
@@ -109,12 +110,20 @@ cache:
         super().__init__(level, options, target_of(options))
 
     async def _probe_target(self, progress: Progress) -> Result:
+        options = self.options
+        is_staged = options.tests_liveness_first(self.level)
         async with self._session(progress) as session:
-            result = await (_probe_liveness if self.level is Level.LIVENESS else self._probe_readiness)(session, progress)
-            if self.options.queue is None or result.status is Status.UNHEALTHY:
-                return result
-            finding, length = await read_queue(session, self.options.queue, self.options, progress)
-        return extend(result, finding, ValueFacts(length, result.facts))
+            result = await (_probe_liveness if is_staged or self.level is Level.LIVENESS else self._probe_readiness)(session, progress)
+            length = None
+            if options.queue is not None and result.status is not Status.UNHEALTHY:
+                length = await read_queue(session, options.queue, options, progress)
+            if is_staged:
+                liveness = add_value(result, length)
+                progress.trigger_status = trigger_status_of(liveness)
+                if liveness.status is Status.UNHEALTHY:
+                    return liveness
+                result = await self._probe_readiness(session, progress)
+        return add_value(result, length)
 
     async def _probe_readiness(self, session: Session, progress: Progress) -> Result:
         """Probe at readiness or deep."""

@@ -13,14 +13,16 @@ from typing import Annotated, ClassVar
 from pydantic import AfterValidator, Field
 
 from checks.base import CheckOptions, Level, Measurement, Result, Status, Unit
+from checks.default_level import DefaultLevelOptions
 from checks.findings import Cause, Finding, alert_only, conclude, degraded, healthy, joined, unhealthy
 from checks.network import ProbeFailed, Progress, Reason, parse_host
 from checks.redis.access import AccessCheck, AccessOptions
+from checks.redis.client import Session
 from checks.sentinel.client import DEFAULT_PORT, read_facts, target_at
 from checks.sentinel.facts import SentinelFacts
 
 
-class SentinelOptions(AccessOptions):
+class SentinelOptions(AccessOptions, DefaultLevelOptions):
     """Options of `type: sentinel`."""
 
     host: Annotated[str, AfterValidator(parse_host)]
@@ -68,19 +70,14 @@ cache-sentinel:
         super().__init__(level, options, target_at(options.host, options.port, tls=options.tls))
 
     async def _probe_target(self, progress: Progress) -> Result:
-        if self.level is Level.LIVENESS:
-            return await self._probe_liveness(progress)
         async with self._session(progress) as session:
+            if self.level is Level.LIVENESS:
+                return await _probe_liveness(session, progress)
+            if self.options.has_default_level:
+                progress.trigger_status = (await _probe_liveness(session, progress)).status
             progress.enter(f"querying master {self.options.master}")
             facts = await read_facts(session, self.options.master)
         return self._evaluate(facts)
-
-    async def _probe_liveness(self, progress: Progress) -> Result:
-        async with self._session(progress) as session:
-            progress.enter("sending PING")
-            if await session.execute("PING") != "PONG":
-                raise ProbeFailed(Reason.GARBAGE, f"{session.name} did not send a valid Sentinel response")
-        return Result(Status.HEALTHY, f"{session.name} is responding")
 
     def _evaluate(self, facts: SentinelFacts) -> Result:
         name = self._target.name
@@ -97,6 +94,13 @@ cache-sentinel:
         findings = [healthy(f"{name} reports {facts.master} as the master of {master}")]
         findings += _failover_findings(facts) if self.level is Level.DEEP else ()
         return conclude(findings, joined(findings), facts)
+
+
+async def _probe_liveness(session: Session, progress: Progress) -> Result:
+    progress.enter("sending PING")
+    if await session.execute("PING") != "PONG":
+        raise ProbeFailed(Reason.GARBAGE, f"{session.name} did not send a valid Sentinel response")
+    return Result(Status.HEALTHY, f"{session.name} is responding")
 
 
 def _failover_findings(facts: SentinelFacts) -> Iterator[Finding]:

@@ -8,7 +8,6 @@ from agent.configuration.references.remediation_references import remediation_sp
 from agent.decision.severity import Severity
 from agent.monitoring.alertmanagers import fetch_open_alerts
 from agent.preconditions.definition import Context, Observation, Scope, failed, passed, precondition
-from checks.base import Level
 from checks.default_level import DefaultLevelOptions
 
 
@@ -35,9 +34,9 @@ async def alertmanager_access(context: Context) -> AsyncIterator[Observation]:
     remedy="Set the level whose failures should start the remediation",
 )
 def confirming_levels(context: Context) -> Iterator[Observation]:
-    """A check that confirms a remediation has a `level`, if its default is `deep`."""
+    """A check that confirms a remediation has a `level`, if it tests more than liveness."""
     for name, remediation in context.configuration.remediations.items():
         for check in sorted(remediation.confirm.keys() & context.configuration.checks.keys()):
             entry = context.configuration.checks[check]
-            if entry.level is Level.DEEP and isinstance(entry.options, DefaultLevelOptions) and entry.options.has_default_level:
+            if isinstance(entry.options, DefaultLevelOptions) and entry.options.tests_liveness_first(entry.level):
                 yield failed(f"{name}/{check}", f"checks.{check}, which confirms remediation {name}, has no level")

@@ -56,8 +56,9 @@ remediations: {fix: {matchers: [alertname=Down], node: a, confirm: {disk: 1}, st
 @pytest.mark.parametrize(
     ("entry", "ignored"),
     [
-        ("type: postgres, dsn: host=db, role: primary, max_lag: 1MiB", {"role": "readiness", "max_lag": "deep"}),
-        ("type: postgres, dsn: host=db, role: any, min_standbys: 0, query: SELECT 1", {}),
+        ("type: postgres, level: liveness, dsn: host=db, role: primary, max_lag: 1MiB", {"role": "readiness", "max_lag": "deep"}),
+        ("type: postgres, dsn: host=db, role: primary, max_lag: 1MiB", {}),
+        ("type: postgres, level: liveness, dsn: host=db, role: any, min_standbys: 0, query: SELECT 1", {}),
         ("type: traefik, url: 'http://edge', level: readiness, routers: [a], certificates: [a.test]", {"certificates": "deep"}),
         ("type: storage, path: /, level: liveness, writes: true", {"writes": "readiness"}),
         ("type: http, url: 'https://shop', degraded_before_expiry: 1h", {}),
@@ -65,6 +66,21 @@ remediations: {fix: {matchers: [alertname=Down], node: a, confirm: {disk: 1}, st
 )
 def test_options_that_the_level_ignores_are_found_in_a_file_that_loads(entry: str, ignored: dict[str, str]) -> None:
     assert dict(ignored_options(parse(f"checks: {{it: {{{entry}}}}}", "quorate.yaml", {}).checks["it"])) == ignored
+
+
+@pytest.mark.parametrize(
+    ("entry", "level"),
+    [
+        ("type: postgres, dsn: host=db, role: any, query: SELECT 1", "liveness"),
+        ("type: postgres, dsn: host=db, role: primary", "readiness"),
+        ("type: postgres, dsn: host=db, role: primary, max_lag: 1MiB", "deep"),
+        ("type: cloudspace, cloudspace: east, provider: {type: kubernetes}", "readiness"),
+        ("type: docker, container: shop, image: shop", "liveness"),
+        ("type: http, url: 'https://shop', degraded_before_expiry: 1h", "liveness"),
+    ],
+)
+def test_default_level_is_the_lowest_that_tests_every_option(entry: str, level: str) -> None:
+    assert parse(f"checks: {{it: {{{entry}}}}}", "quorate.yaml", {}).checks["it"].level == level
 
 
 def test_severity_is_validated_unless_the_type_has_its_own(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -20,6 +20,7 @@ from agent.reporting.events import EventLog
 from agent.reporting.status import CloudspacePlace, GateStatus, HaStatus
 from checks.base import Result, Status
 from checks.cloudspace.facts import CloudspaceFacts, Cluster, Node, Pool
+from checks.default_level import DefaultLevelOptions
 from tests.unit.agent.monitoring.test_cloudspaces import RUNNERS
 from tests.unit.agent.monitoring.test_scheduler import ScriptedCheck, scheduled
 from tests.unit.agent.node_harness import FaultyCoordinator, ShiftedClock
@@ -119,6 +120,14 @@ async def node_pair(tmp_path: Path) -> AsyncIterator[tuple[GateNode, GateNode]]:
 async def wait_until_needs_are_met(*nodes: GateNode) -> None:
     for node in nodes:
         await node.clock.advance_until(lambda node=node: node.gate().opens_in_s, "all required checks are healthy")  # type: ignore[misc]
+
+
+async def test_pool_of_a_check_without_a_level_counts_for_gates_and_triggers_nothing(tmp_path: Path) -> None:
+    async with gate_node("n2", tmp_path, west=west_result(Pool("other", wanted=3, ready=0))) as node:
+        node.checks["west"].options = DefaultLevelOptions().at_default_level()
+        await node.clock.advance_until(lambda: node.scheduler.states()["west"].status is Status.HEALTHY)
+        await node.clock.advance_until(lambda: node.exchange.reported_checks()["west/other"]["n2"].for_gates.status is Status.UNHEALTHY)
+        assert node.exchange.reported_checks()["west/other"]["n2"].status is Status.UNKNOWN
 
 
 async def test_every_node_evaluates_a_gate_from_the_results_of_all_nodes(node_pair: tuple[GateNode, GateNode]) -> None:

@@ -94,6 +94,7 @@ class Cause(StrEnum):
     BID_LOST = auto()
     CLUSTER_API_DOWN = auto()
     CLUSTER_DOWN = auto()
+    CONTROLLER_MANAGER_DOWN = auto()
     CREDENTIALS_EXPIRE_SOON = auto()
     FAILOVER_IMPOSSIBLE = auto()
     NO_LEADER = auto()

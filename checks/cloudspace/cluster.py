@@ -1,4 +1,4 @@
-"""Polls a cluster for its nodes and its unscheduled pods. This needs only the get and list permissions."""
+"""Polls a cluster for its nodes, its unscheduled pods and its controller manager's Lease. This needs only the get and list permissions."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from checks.cloudspace.api import ApiSession, RejectedError
 from checks.cloudspace.api_objects import Metadata, ObjectList
 from checks.cloudspace.credentials import ClusterAuth
 from checks.cloudspace.facts import Cluster, Node, Waiting
-from checks.http_client import server_time_of
+from checks.http_client import parse_json, server_time_of
 from checks.network import Failure, ProbeFailed, Progress, Reason, attempt
 
 MAX_NODES = 10_000
@@ -44,6 +44,9 @@ _FAILURE_TAINT = re.compile(
     r"node\.kubernetes\.io/(unreachable|out-of-service|disk-pressure|pid-pressure)|node\.cloudprovider\.kubernetes\.io/shutdown"
 )
 """Memory pressure is not among them, because every pod with a resource request tolerates it."""
+CONTROLLER_LEASE = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kube-controller-manager"
+LEASE_GRACE_S = 30.0
+"""The time after the Lease's expiry for another controller manager to take over, and for a difference between the clocks."""
 _UNSCHEDULED = {"fieldSelector": "status.phase=Pending,spec.nodeName="}
 
 
@@ -92,6 +95,18 @@ class _Pod:
     status: _Status = field(default_factory=_Status)
 
 
+@parsed(frozen=True)
+class _LeaseSpec:
+    renewed: datetime = Field(alias="renewTime")
+    duration_s: int = Field(alias="leaseDurationSeconds")
+
+
+@parsed(frozen=True)
+class _Lease:
+    spec: _LeaseSpec
+
+
+_LEASE = TypeAdapter(_Lease)
 _NODES = TypeAdapter(ObjectList[_Node])
 _PODS = TypeAdapter(ObjectList[_Pod])
 
@@ -167,6 +182,7 @@ class ClusterClient:
                 if self._settings.liveness_first:
                     await self._test_liveness(api)
                 cluster = await self._add_pods(api, await self._read_nodes(api))
+                cluster = replace(cluster, controller_silent_s=await _controller_silent_s(api))
         assert api.first_response is not None
         self._now_wall_s = cluster.now_wall_s
         return Snapshot(cluster, api.first_response.took_s, credentials.expiry_to_report(cluster.now_wall_s), credentials.source)
@@ -231,6 +247,17 @@ class ClusterClient:
 
 async def _read_livez(api: ApiSession) -> Cluster:
     return Cluster(server_time_of(await api.get("/livez", "read /livez"), api.http.name))
+
+
+async def _controller_silent_s(api: ApiSession) -> float | None:
+    """A Lease that cannot be read proves nothing: managed clusters may hide it, and a single controller manager needs none."""
+    try:
+        response = await api.get(CONTROLLER_LEASE, "get leases")
+        lease = parse_json(_LEASE, response, api.http.name).spec
+        silent_s = server_time_of(response, api.http.name) - lease.renewed.timestamp()
+    except (ProbeFailed, OSError):
+        return None
+    return silent_s if silent_s > lease.duration_s + LEASE_GRACE_S else None
 
 
 def _node(item: _Node, pool_labels: Sequence[str]) -> Node:

@@ -179,6 +179,9 @@ def _api_failure_finding(reading: Reading) -> Finding | None:
 def _findings(reading: Reading) -> Iterator[Finding]:
     cluster = reading.facts.cluster
     assert cluster is not None, "it was asked, and did not fail"
+    if cluster.controller_silent_s is not None:  # the running pods still serve, so this moves no traffic
+        problem = f"{reading.facts.name}'s controller manager has not renewed its Lease for {format_duration(cluster.controller_silent_s)}"
+        yield degraded(Cause.CONTROLLER_MANAGER_DOWN, f"{problem}, so Deployments get no new pods and dead nodes stay Ready")
     yield from _node_findings(reading, cluster)
     yield from _pod_findings(reading.facts, cluster)
     yield from _service_findings(reading)

@@ -6,7 +6,7 @@ There are two sources: the cluster itself, which takes precedence, and its provi
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 
@@ -191,6 +191,8 @@ class Cluster:
     """The region in the nodes' labels. Empty if they have none, or are not all in the same one."""
     starting: tuple[Node, ...] = ()
     """The joining nodes that are Ready, but still have a startup taint."""
+    controller_silent_s: float | None = None
+    """How long ago the controller manager renewed its Lease, if that has long expired."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -274,7 +276,7 @@ def pools_of(provider: ProviderFacts | None, cluster: Cluster | None) -> tuple[P
     pools = []
     for pool in provider_pools:
         pool_nodes = [node for node in nodes if is_only_pool or (pool.label or pool.name) == node.pool]
-        wanted = max(len(pool_nodes), pool.min or 0) if pool.wanted is None else pool.wanted
+        wanted = max(_count_expected(pool_nodes), pool.min or 0) if pool.wanted is None else pool.wanted
         ready = None if cluster is None else _count_ready(pool_nodes)
         pools.append(Pool(pool.name, wanted, ready, pool.min, pool.max, pool.server_class, pool.bid_usd_per_hour))
     if is_only_pool:
@@ -283,8 +285,14 @@ def pools_of(provider: ProviderFacts | None, cluster: Cluster | None) -> tuple[P
     other_labels = dict.fromkeys(node.pool for node in nodes if node.pool not in known_labels)
     for label in other_labels:
         pool_nodes = [node for node in nodes if node.pool == label]
-        pools.append(Pool(label or DEFAULT_POOL, len(pool_nodes), _count_ready(pool_nodes)))
+        pools.append(Pool(label or DEFAULT_POOL, _count_expected(pool_nodes), _count_ready(pool_nodes)))
     return tuple(pools)
+
+
+def _count_expected(nodes: Sequence[Node]) -> int:
+    """Cordoned nodes are not expected, because an upgrade cordons some. Most of a pool being cordoned is no ordinary upgrade."""
+    uncordoned = sum(not node.is_cordoned for node in nodes)
+    return uncordoned if 2 * uncordoned >= len(nodes) else len(nodes)
 
 
 def _count_ready(nodes: Iterable[Node]) -> int:

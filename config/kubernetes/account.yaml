@@ -1,5 +1,5 @@
-# Service account for checking a cluster. quorate only reads nodes and pods. `kubectl apply -f account.yaml` creates the account with a
-# token that does not expire; docs/cloudspaces.md explains where to put it.
+# Service account for checking a cluster. quorate only reads nodes, pods and one Lease. `kubectl apply -f account.yaml` creates the account
+# with a token that does not expire; docs/cloudspaces.md explains where to put it.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -14,6 +14,10 @@ rules:
   - apiGroups: [""]
     resources: [nodes, pods]
     verbs: [get, list]
+  - apiGroups: [coordination.k8s.io]
+    resources: [leases]
+    resourceNames: [kube-controller-manager]
+    verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

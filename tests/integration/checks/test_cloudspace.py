@@ -105,6 +105,36 @@ async def test_pod_of_another_scheduler_is_not_a_failure_of_the_cluster(kubernet
     assert (await probe(make_check(kubernetes, pods_wait=0.5))).status is Status.HEALTHY
 
 
+async def test_dead_controller_manager_is_degraded_if_its_lease_can_be_read(kubernetes: KubernetesServer) -> None:
+    add_nodes(kubernetes, 3)
+    leases = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases"
+    roles = "/apis/rbac.authorization.k8s.io/v1/clusterroles/quorate"
+    rules = kubernetes.ask("GET", roles)["rules"]
+    check = make_check(kubernetes)
+    for age, expected in ((timedelta(hours=-1), ()), (timedelta(hours=1), ("controller_manager_down",))):
+        spec = {"holderIdentity": "a", "leaseDurationSeconds": 15, "renewTime": f"{datetime.now(UTC) - age:%Y-%m-%dT%H:%M:%S.%fZ}"}
+        kubernetes.ask("POST", leases, {"metadata": {"name": "kube-controller-manager"}, "spec": spec})
+        try:
+            result = await probe(check)
+            assert (result.status, result.causes) == (Status.DEGRADED if expected else Status.HEALTHY, expected)
+            kubernetes.ask("PUT", roles, {"metadata": {"name": "quorate"}, "rules": rules[:1]})
+            await eventually_async(lambda: _probe_if_status(check, Status.HEALTHY), what="a forbidden Lease is ignored")
+        finally:
+            kubernetes.ask("PUT", roles, {"metadata": {"name": "quorate"}, "rules": rules})
+            kubernetes.ask("DELETE", f"{leases}/kube-controller-manager")
+    assert result.sentence.startswith("alpha-east's controller manager has not renewed its Lease for 60 min")
+
+
+async def test_cordoned_nodes_are_not_expected_while_they_are_at_most_half_of_a_pool(kubernetes: KubernetesServer) -> None:
+    check = make_check(kubernetes, provider={"type": "kubernetes", "pool_label": POOL})
+    kubernetes.add_node("surge", "runners")
+    kubernetes.add_node("old", "runners", unschedulable=True)
+    assert status_and_message(await probe(check)) == (Status.HEALTHY, "alpha-east is ready: 1 of 1 nodes")
+    assert (await probe(make_check(kubernetes))).causes == ("too_few_nodes",), "`min` still applies"
+    kubernetes.add_node("drained", "runners", unschedulable=True)
+    assert (await probe(check)).causes == ("too_few_nodes",)
+
+
 async def test_cluster_with_all_nodes_cordoned_is_unhealthy(kubernetes: KubernetesServer) -> None:
     for number in range(3):
         kubernetes.add_node(f"node-{number}", "runners", unschedulable=True)

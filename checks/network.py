@@ -186,6 +186,8 @@ class Progress:
     """The timeout of the whole probe, for code that passes it on."""
     trigger_status: Status | None = None
     """It becomes `Result.trigger_status`, even if a later step fails or hangs."""
+    login_warnings: list[tuple[str, str]] = field(default_factory=list)
+    """The code and the message of each warning that the server sent during the login."""
 
     def enter(self, step: str, *, local_reason: Reason | None = None) -> None:
         """Begin a new step. With `local_reason`, a deadline that passes during it is a local failure with that reason."""

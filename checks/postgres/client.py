@@ -14,6 +14,7 @@ import re
 import socket
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 import psycopg
@@ -42,6 +43,7 @@ from checks.network import (
 )
 
 Connection = psycopg.AsyncConnection[tuple[Any, ...]]
+MAX_LOGIN_WARNINGS = 20
 
 
 _RAW_STARTUP_TIMEOUT_S = 1.0
@@ -390,6 +392,7 @@ async def requests_password(connection: Connection, target: Target) -> bool:
 async def log_in(conninfo: str, progress: Progress) -> psycopg.AsyncConnection[tuple[Any, ...]]:
     """Open a connection in autocommit mode. `conninfo` must name one numeric address. Raises psycopg.Error, after cleaning up."""
     server = pq.PGconn.connect_start(conninfo.encode())
+    server.notice_handler = partial(_note_warning, progress)
     try:
         await _finish_login(server, progress)
         server.nonblocking = 1
@@ -400,6 +403,13 @@ async def log_in(conninfo: str, progress: Progress) -> psycopg.AsyncConnection[t
         server.finish()
         raise
     return connection
+
+
+def _note_warning(progress: Progress, notice: PGresult) -> None:
+    fields = pq.DiagnosticField.SEVERITY_NONLOCALIZED, pq.DiagnosticField.SQLSTATE, pq.DiagnosticField.MESSAGE_PRIMARY
+    severity, code, message = ((notice.error_field(name) or b"").decode(errors="replace") for name in fields)
+    if severity == "WARNING" and len(progress.login_warnings) < MAX_LOGIN_WARNINGS:
+        progress.login_warnings.append((code, clean(message)))
 
 
 async def _finish_login(server: PGconn, progress: Progress) -> None:

@@ -55,23 +55,29 @@ class CandidateTest:
 
     async def _compare(self, connection: Connection, leader: str, *, is_pooled: bool) -> Observation:
         outcome = await connection.to_member(self.member)
-        if isinstance(outcome, Answer):
+        if isinstance(outcome, Answer) and not outcome.warnings:
             return passed(self.subject)
         known_failure = self.last if self.is_in(FindingState.FAILED) else None
         if isinstance(on_leader := await connection.to_member(leader), Failure):
             may_have_died = on_leader.reason not in {*LOGIN_REJECTIONS, Reason.FAILED}
-            return known_failure if known_failure and may_have_died else self._excused(outcome, "it fails on the leader too")
+            if known_failure and may_have_died:
+                return known_failure
+            return self._excused(outcome, "it fails on the leader too") if isinstance(outcome, Failure) else passed(self.subject)
+        outcome = outcome.compared_with(on_leader) if isinstance(outcome, Answer) else outcome
+        if isinstance(outcome, Answer):
+            return passed(self.subject)
         if is_pooled and outcome.reason in (Reason.TLS, Reason.TLS_CLIENT):
             return self._excused(outcome, "clients see only the pooler's certificate")
         if known_failure and known_failure.sentence == self._sentence(outcome):
             return known_failure
         excuse = await connection.excuse(outcome, self.member, leader)
-        return self._excused(outcome, excuse) if excuse else await self._confirm(connection, outcome)
+        return self._excused(outcome, excuse) if excuse else await self._confirm(connection, outcome, on_leader)
 
-    async def _confirm(self, connection: Connection, first: Failure) -> Observation:
+    async def _confirm(self, connection: Connection, first: Failure, on_leader: Answer) -> Observation:
         """Try again, so that one slow reply refuses no switchover."""
         context = self.context
         outcome = await connection.to_member(self.member)
+        outcome = outcome.compared_with(on_leader) if isinstance(outcome, Answer) else outcome
         if isinstance(outcome, Answer):
             return passed(self.subject)
         is_restarting = outcome.reason not in LOGIN_REJECTIONS and may_be_restarting(context, self.member, ServiceState.STANDBY)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from abc import ABC, abstractmethod
+from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
@@ -42,6 +43,15 @@ class Answer:
     """It differs between any two running servers. Empty if it is unknown."""
     is_pooled: bool = False
     """The session is a pooler's, so the client never sees the server's certificate."""
+    warnings: tuple[tuple[str, str], ...] = ()
+    """The code and the message of each warning at the login."""
+
+    def compared_with(self, leader: Answer) -> Answer | Failure:
+        """Return a failure if this has a warning that the leader has not. Only codes count, because messages may be translated."""
+        surplus = Counter(code for code, _ in self.warnings) - Counter(code for code, _ in leader.warnings)
+        own = (message for code, message in self.warnings if surplus[code] and (code, message) not in leader.warnings)
+        message = next(own, None)
+        return self if message is None else Failure(Reason.FAILED, f"the login gets a warning that the leader does not send: {message}")
 
 
 class Connection(ABC):

@@ -85,7 +85,8 @@ class _Postgres(Connection):
             progress.enter("waiting for the first reply")
             in_recovery, started, pid = await postgres.query_value(connection, _IDENTITY_SQL, target.name)
             rows = await self._query(connection, progress)
-            return _Rows(in_recovery == "true", started, int(pid) != connection.info.backend_pid, rows)
+            warnings = tuple(entry for entry in progress.login_warnings if not entry[0].startswith(_CLASSES_IN_RECOVERY))
+            return _Rows(in_recovery == "true", started, int(pid) != connection.info.backend_pid, warnings, rows)
         finally:
             await connection.close()
 
@@ -102,7 +103,7 @@ class _Postgres(Connection):
             raise ProbeFailed(reason, f"the query failed: {error.diag.message_primary or error}") from None
 
     async def to_member(self, member: str) -> Answer | Failure:
-        if isinstance(outcome := await super().to_member(member), Answer):
+        if isinstance(outcome := await super().to_member(member), Answer) and not outcome.warnings:
             self._awaited_lsns.pop(member, None)
         return outcome
 

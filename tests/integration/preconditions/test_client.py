@@ -163,6 +163,27 @@ async def test_certificate_must_have_the_name_that_clients_verify(pair: Pair, au
     assert await witness.results() == WORKS
 
 
+async def test_warning_at_login_counts_only_if_the_leader_does_not_send_it(pair: Pair) -> None:
+    primary, standby = pair
+    primary.psql("ALTER ROLE app SET work_mem = '1MB'; ALTER ROLE app SET timezone = 'UTC'")
+    assert await witness_of(pair).results() == WORKS
+    primary.psql("UPDATE pg_db_role_setting SET setconfig = '{TimeZone=Nowhere/Land}' WHERE setrole = 'app'::regrole")
+    eventually(lambda: "Nowhere" in standby.psql("SELECT setconfig FROM pg_db_role_setting"))
+    assert await witness_of(pair).results() == WORKS, "both warn"
+    primary.psql("UPDATE pg_db_role_setting SET setconfig = '{log_statement_stats=on}' WHERE setrole = 'app'::regrole")
+    standby.psql("ALTER SYSTEM SET log_parser_stats = on")  # the two settings exclude each other
+    standby.psql("SELECT pg_reload_conf()")
+    eventually(
+        lambda: standby.psql("SHOW log_parser_stats") == "on" and "stats" in standby.psql("SELECT setconfig FROM pg_db_role_setting")
+    )
+    witness = witness_of(pair)
+    assert await witness.results() == UNFIT
+    (sentence,) = (result.sentence for result in witness.tester.results if result.subject == "pg2")
+    assert sentence.endswith(
+        """(the login gets a warning that the leader does not send: invalid value for parameter "log_statement_stats": 1)"""
+    )
+
+
 async def test_query_is_read_only_and_counts_only_where_a_promotion_would_not_help(pair: Pair) -> None:
     primary, standby = pair
     for query in ("SELECT nextval('ids')", "SELECT 1; COMMIT; SELECT nextval('ids')", "INSERT INTO cache VALUES (1)"):

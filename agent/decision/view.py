@@ -141,6 +141,17 @@ class RuleTraits:
 
 
 @dataclass(frozen=True, slots=True)
+class NamedFile:
+    """The contents of a file that a setting names."""
+
+    setting: str
+    entries: tuple[tuple[int, str], ...]
+    """The number and a digest of each certificate or line. If there are too many, one digest with the number 0 covers them all."""
+    admits_clients: bool = False
+    """Whether a client can be rejected for lack of an entry."""
+
+
+@dataclass(frozen=True, slots=True)
 class Inventory:
     """Server objects and settings that replication does not copy, for comparing members. Rules read only `data_format`."""
 
@@ -179,6 +190,10 @@ class Inventory:
     """The version of Redis's snapshots, or 0 if unknown. A server cannot load a later one."""
     min_replicas: int = 0
     """How many replicas a Redis would need to accept writes as the primary."""
+    files: tuple[NamedFile, ...] | None = None
+    """The files that are in use and could be read. None from an older agent, which looks for no time zones and dictionaries either."""
+    disabled_commands: tuple[str, ...] | None = None
+    """The commands that a Redis does not know by their usual names, or None if unknown."""
 
     @property
     def needs_restart(self) -> bool:

@@ -71,7 +71,10 @@ class Comparison:
         view = self._view
         others = (member.inventory for name, member in view.members.items() if name != view.node)
         previous = self._occasion
-        self._occasion = planned_change(view), [(other.settings_digest, _users(other)) for other in others if other is not None]
+        self._occasion = (
+            planned_change(view),
+            [(other.settings_digest, other.files, _users(other)) for other in others if other is not None],
+        )
         if previous not in (None, self._occasion) and self._context.agent is not None and view.service.inventory is not None:
             service: object = self._context.agent.parts.groups[self._context.group_name].context.service
             if isinstance(service, HasInventory):

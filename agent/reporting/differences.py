@@ -6,12 +6,13 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from agent.decision.settings import DIGEST_PREFIX, rule_digests
-from agent.decision.view import AclUser, Inventory, RedisAccess, RuleTraits
+from agent.decision.view import AclUser, Inventory, NamedFile, RedisAccess, RuleTraits
 from agent.reporting.inventories import DEFAULT, differing_settings
 from agent.toolkit.text import abridged
 
 MAX_LISTED = 5
 READ_ONLY = "default_transaction_read_only"
+RENAME_COMMAND = "rename-command"
 LOCKS_OUT = "reject some clients"
 LIMITS = {
     "maxmemory": "evict keys or refuse writes",
@@ -62,7 +63,7 @@ class Pair:
 
 def differences(pair: Pair) -> list[Difference]:
     """Return the differences that quorate.yaml does not declare, the harmful ones first. What is unknown does not differ."""
-    found = (entry for compare in (_settings, _rules, different_users, _modules, _versions) for entry in compare(pair))
+    found = (entry for compare in (_settings, _files, _commands, _rules, different_users, _modules, _versions) for entry in compare(pair))
     return sorted(found, key=lambda entry: (not entry.harm, not entry.is_ranked))
 
 
@@ -131,6 +132,54 @@ def _has_room(pair: Pair, name: str) -> bool:
 
 def _limit(value: str) -> float:
     return float(value) if value.isdecimal() and value != "0" else float("inf")
+
+
+def _files(pair: Pair) -> Iterator[Difference]:
+    """A file that only one of the two uses shows as a different setting or rule."""
+    own_files = {file.setting: file for file in pair.standby.files or ()}
+    for wanted in pair.primary.files or ():
+        present = own_files.get(wanted.setting)
+        if present is None or wanted.setting in pair.own_parameters:
+            continue
+        missing = _surplus(wanted, present)
+        extra = _surplus(present, wanted)
+        if not missing and not extra:
+            continue
+        is_listed = 0 not in (*missing, *extra)
+        noun = {"ident_file": "line", "ssl_crl_file": "list"}.get(wanted.setting, "certificate")
+        numbers = (f"{noun}{'s' if len(found) > 1 else ''} {_listed(found)}" if found and is_listed else "" for found in (missing, extra))
+        yield Difference(
+            "same_settings",
+            f"{wanted.setting} contents",
+            pair.describe(f"the contents of {wanted.setting} differ", next(numbers), next(numbers), otherwise="compare the two files"),
+            "Copy the entries to every member, and reload the server",
+            harm=LOCKS_OUT if missing and is_listed and wanted.admits_clients else "",
+            is_ranked=bool(missing),
+        )
+
+
+def _surplus(file: NamedFile, other: NamedFile) -> list[int]:
+    digests = {digest for _, digest in other.entries}
+    return [number for number, digest in file.entries if digest not in digests]
+
+
+def _commands(pair: Pair) -> Iterator[Difference]:
+    """The commands that only a newer version has are left to `_versions`."""
+    on_leader = pair.primary.disabled_commands
+    on_member = pair.standby.disabled_commands
+    if on_leader is None or on_member is None or on_leader == on_member:
+        return
+    missing = {name.upper() for name in on_member if name not in on_leader}
+    extra = {name.upper() for name in on_leader if name not in on_member}
+    is_ahead = _has_restarted_for(pair, RENAME_COMMAND)
+    yield Difference(
+        "same_settings",
+        RENAME_COMMAND,
+        pair.describe("the commands differ", _listed(missing), _listed(extra)),
+        f"Give every member the same `{RENAME_COMMAND}` lines, and restart Redis",
+        harm="reject those commands" if missing and not is_ahead else "",
+        is_ranked=not is_ahead,
+    )
 
 
 # ------------------------------------------------------------------ pg_hba.conf

@@ -1,4 +1,4 @@
-"""Finds what the databases of the local Postgres need from their host, and what it lacks: locales, libraries and collation versions.
+"""Finds what the databases of the local Postgres need from their host, and what it lacks: locales, libraries, data files and collations.
 
 No library is loaded, because a faulty one could crash the server. A session ends within SESSION_TIMEOUT_S, and DROP DATABASE and CREATE
 DATABASE wait 5 s for it.
@@ -24,6 +24,9 @@ from agent.toolkit.text import clean
 
 SESSION_TIMEOUT_S = 2.0
 MAX_COLLATIONS = 50
+MAX_TIME_ZONES = 50
+TIME_ZONE = "time zone "
+DICTIONARY_FILE = "dictionary file "
 _DATABASE_COLLATION_VERSION = 150000
 _DEFAULT_COLLATION_OID = 100
 _OPTIONS = "-c session_preload_libraries= -c local_preload_libraries="
@@ -61,6 +64,27 @@ ORDER BY length(collname) DESC LIMIT 1
 """
 """Before Postgres 15, a database has no recorded version, but the collation of the same locale has."""
 _INDEXES_QUERY = "SELECT indexrelid::regclass::text FROM pg_index WHERE %s::oid = ANY (indcollation) ORDER BY NOT indisunique, 1 LIMIT 100"
+_TIME_ZONES_QUERY = """
+SELECT DISTINCT substring(setting FROM 10) FROM (
+    SELECT setconfig FROM pg_db_role_setting WHERE setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))
+    UNION ALL SELECT proconfig FROM pg_proc WHERE oid >= 16384) AS own, unnest(setconfig) AS setting
+WHERE lower(setting) ^@ 'timezone=' ORDER BY 1 LIMIT %s
+"""
+_MISSING_DICTIONARY_FILES_QUERY = """
+SELECT DISTINCT file FROM pg_ts_dict JOIN pg_ts_template AS template ON template.oid = dicttemplate, pg_config,
+    regexp_matches(lower(dictinitoption), '(\\w+)"? = ''?(\\w+)', 'g') AS option,
+    LATERAL (SELECT option[2] || CASE
+        WHEN option[1] = 'stopwords' AND tmplname IN ('simple', 'snowball', 'ispell') THEN '.stop'
+        WHEN (tmplname, option[1]) = ('synonym', 'synonyms') THEN '.syn'
+        WHEN (tmplname, option[1]) = ('ispell', 'dictfile') THEN '.dict'
+        WHEN (tmplname, option[1]) = ('ispell', 'afffile') THEN '.affix'
+        WHEN (tmplname, option[1]) = ('thesaurus', 'dictfile') THEN '.ths'
+        WHEN option[1] = 'rules' AND tmplname IN ('unaccent', 'xsyn_template') THEN '.rules' END) AS named (file)
+WHERE pg_ts_dict.oid >= 16384 AND name = 'SHAREDIR' AND file IS NOT NULL
+    AND (pg_stat_file(setting || '/tsearch_data/' || file, true)).size IS NULL
+ORDER BY 1 LIMIT 100
+"""
+"""Using a dictionary would load its library, and can take seconds."""
 _MISSING_LIBRARIES_QUERY = """
 SELECT library FROM unnest(%s::text[]) AS library WHERE NOT EXISTS (
     SELECT FROM unnest(string_to_array('$libdir:' || current_setting('dynamic_library_path'), ':')) AS directory,
@@ -89,6 +113,8 @@ class Database:
     error: str = ""
     """Why no client could use it on this host."""
     untested_reason: str = ""
+    missing_data: tuple[str, ...] = ()
+    """The time zones and dictionary files that it uses and this host lacks."""
 
 
 class Databases:
@@ -112,7 +138,7 @@ class Databases:
     def _is_faulty(self, name: str) -> bool:
         database = self.known.get(name, Database())
         lacks_code = self.missing_libraries.intersection(database.libraries) or any(self.older_extensions(database))
-        return bool(database.error or database.mismatches or lacks_code)
+        return bool(database.error or database.mismatches or database.missing_data or lacks_code)
 
     async def refresh(self, budget_s: float, count: int | None) -> None:
         """Examine the new and outdated databases, one faulty one, and `count` others in turn. Raises ActionError and psycopg.Error."""
@@ -179,4 +205,15 @@ async def _read(connection: Connection) -> Database:
         for oid, recorded, actual in versions
         if recorded not in (None, actual)
     ]
-    return Database(tuple(library.removeprefix("$libdir/") for library in libraries), tuple(map(tuple, extensions)), tuple(mismatches))
+    names = tuple(library.removeprefix("$libdir/") for library in libraries)
+    return Database(names, tuple(map(tuple, extensions)), tuple(mismatches), missing_data=await _missing_data(connection))
+
+
+async def _missing_data(connection: Connection) -> tuple[str, ...]:
+    missing = [DICTIONARY_FILE + file for (file,) in await fetch(connection, _MISSING_DICTIONARY_FILES_QUERY)]
+    for (zone,) in await fetch(connection, _TIME_ZONES_QUERY, (MAX_TIME_ZONES,)):
+        try:
+            await fetch(connection, "SELECT set_config('timezone', %s, true)", (zone,))
+        except psycopg.errors.InvalidParameterValue:
+            missing.append(TIME_ZONE + zone)
+    return tuple(map(clean, missing))

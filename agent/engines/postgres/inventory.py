@@ -1,4 +1,4 @@
-"""Reads what streaming replication does not copy: replication slots, pg_hba.conf and settings. Needs a superuser.
+"""Reads what streaming replication does not copy: replication slots, pg_hba.conf, settings and the files that they name. Needs a superuser.
 
 The result travels in every heartbeat, so it is bounded, and a rule is represented by its line number and a digest, never by its text.
 So is a setting whose value is text, because commands and connection strings can contain secrets.
@@ -6,7 +6,9 @@ So is a setting whose value is text, because commands and connection strings can
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
+import re
 from collections.abc import Awaitable, Callable, Mapping
 
 from pydantic import TypeAdapter
@@ -16,8 +18,10 @@ from actions.postgres.instance import SLOT_PREFIX
 from actions.postgres.managed_files import BEGIN, END
 from actions.postgres.minimum_settings import MINIMUM_SETTING_LABELS
 from agent.decision.settings import conceal, with_settings
-from agent.decision.view import Inventory, RuleTraits
+from agent.decision.view import Inventory, NamedFile, RuleTraits
+from agent.engines.named_files import MAX_FILE_BYTES, named_file, pem_file
 from agent.toolkit.clients.postgres_sessions import with_server_values
+from checks.network import ProbeFailed
 from checks.postgres.client import Connection
 from checks.postgres.facts import query_json
 
@@ -88,6 +92,24 @@ SELECT json_agg(json_build_array(name, setting::int, source = 'command line', co
   boot_val)::int))::text
 FROM pg_settings AS own WHERE name IN ({", ".join(f"'{name}'" for name in MINIMUM_SETTING_LABELS)})
 """  # noqa: S608 - made of constants
+# Whether a rule for clients on the network verifies their certificates, the user name maps of such rules, and the TLS files in use.
+_FILES_IN_USE = """
+WITH rules AS MATERIALIZED (SELECT auth_method, options FROM pg_hba_file_rules WHERE type <> 'local' AND database <> '{replication}')
+SELECT json_build_array(
+  EXISTS (SELECT FROM rules WHERE auth_method = 'cert' OR options::text ~ 'clientcert='),
+  ARRAY(SELECT substring(option FROM 5) FROM rules, unnest(options) AS option WHERE option ^@ 'map='),
+  ARRAY(SELECT name FROM pg_settings WHERE name IN ('ssl_ca_file', 'ssl_crl_file') AND setting <> '' AND current_setting('ssl')::bool)
+)::text
+"""
+_FILE = "SELECT to_json(coalesce(encode(pg_read_binary_file(current_setting('{}'), 0, {}, true), 'escape'), ''))::text"
+_MAPPINGS = """
+SELECT coalesce(json_agg(json_build_array(line_number, ARRAY[map_name, sys_name, pg_username])), '[]')::text
+FROM pg_ident_file_mappings WHERE error IS NULL
+"""
+_MAPPINGS_VERSION = 150000
+_TEXT = TypeAdapter(str)
+_USES = TypeAdapter(tuple[bool, list[str], list[str]])
+_LINES = TypeAdapter(list[tuple[int, list[str]]])
 _MINIMUMS = TypeAdapter(list[tuple[str, int, bool, int]])
 _NAMES = TypeAdapter(list[str])
 _VALUES_BY_NAME = TypeAdapter(dict[str, str])
@@ -135,6 +157,34 @@ async def read_inventory(
         rule_traits=traits,
         declared_settings=tuple(name for name, _, _, is_declared in values if is_declared),
         server_version=divmod(version, 10_000),
+        files=await read_files(connection, timeout_s, version),
     )
     compared = {name: conceal(value) if is_text else value for name, value, is_text, _ in values if name not in NOT_COMPARED}
     return with_settings(inventory, compared)
+
+
+async def read_files(connection: Connection, timeout_s: float, version: int) -> tuple[NamedFile, ...]:
+    """Read the CAs, revocation lists and user name maps that are in use. A missing file is empty, and an unreadable one is left out."""
+
+    async def text_of(setting: str) -> str:
+        return await query_json(connection, _FILE.format(setting, MAX_FILE_BYTES), timeout_s, "Postgres", _TEXT)
+
+    files = []
+    with contextlib.suppress(ProbeFailed):
+        verifies_clients, maps, settings = await query_json(connection, _FILES_IN_USE, timeout_s, "Postgres", _USES)
+        for setting in settings:
+            files.append(pem_file(setting, await text_of(setting), admits_clients=verifies_clients and setting == "ssl_ca_file"))  # noqa: PERF401
+        if maps:
+            has_view = version >= _MAPPINGS_VERSION
+            lines = (
+                await query_json(connection, _MAPPINGS, timeout_s, "Postgres", _LINES) if has_view else _split(await text_of("ident_file"))
+            )
+            used = ((number, repr(words)) for number, words in lines if words and words[0] in maps)
+            files.append(named_file("ident_file", used, admits_clients=True))
+    return tuple(files)
+
+
+def _split(text: str) -> list[tuple[int, list[str]]]:
+    """Return the number and the words of each line of pg_ident.conf."""
+    lines = enumerate((re.findall(r'(?:"[^"]*"|[^\s"#])+|#.*', line) for line in text.split("\n")), 1)
+    return [(number, [word.replace('"', "") for word in words if not word.startswith("#")]) for number, words in lines]

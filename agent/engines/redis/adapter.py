@@ -42,7 +42,7 @@ from agent.decision.lease import Position, Promotion
 from agent.decision.view import Inventory, RebuildProgress, ServiceState, ServiceView
 from agent.engines.contract import RuntimeChanges
 from agent.engines.instances import log_of, login_of, upstream_of
-from agent.engines.redis.inventory import read_inventory
+from agent.engines.redis.inventory import DisabledByRun, read_inventory
 from agent.engines.redis.reader import RedisReader, server_of
 from agent.engines.redis.runtime_changes import read_changes, read_edits, reapply, record_rewrite, record_start
 from agent.toolkit.polling import Polling
@@ -112,6 +112,7 @@ class RedisAdapter:
         self._reader = RedisReader(instance, nodes, self._resolve_timeline)
         self._peer_key_file = peer_key_file
         self._inventory: Inventory | None = None
+        self._disabled_commands: DisabledByRun = {}
         self._certificates = CertificateRenewal(instance)
         self._spare = SpareSession(instance.local)
         self._inventory_due = asyncio.Event()
@@ -154,7 +155,7 @@ class RedisAdapter:
             await self.read_inventory()
 
     async def read_inventory(self) -> Inventory | None:
-        inventory = await read_inventory(self._instance.local, self._peer_key_file)
+        inventory = await read_inventory(self._instance.local, self._peer_key_file, self._disabled_commands)
         has_old_binary = await in_thread(runs_old_binary, self.main_pid(), self._instance.program)
         if inventory is not None:
             edits = await read_edits(self._instance)

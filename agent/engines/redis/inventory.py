@@ -1,4 +1,4 @@
-"""Reads what should be the same on every Redis member: some settings, the ACL users and the modules.
+"""Reads what should be the same on every Redis member: some settings, the ACL users, the modules, the commands and the CAs.
 
 The result is published, so it contains no secret. Redis stores a password as its unsalted SHA-256, and any plain digest of that would
 allow offline guessing. Passwords are therefore compared by an HMAC, or not at all if there is no key.
@@ -7,8 +7,10 @@ allow offline guessing. Passwords are therefore compared by an HMAC, or not at a
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import hmac
 import re
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from itertools import groupby
 from pathlib import Path
@@ -18,9 +20,10 @@ from actions.redis.instance import Address
 from actions.redis.session import RedisRefused, RedisSession, connected
 from agent.coordination.peers.keys import load_peer_keys
 from agent.decision.settings import with_settings
-from agent.decision.view import AclUser, Inventory, RedisAccess
-from agent.toolkit.clients.redis_client import info_fields
+from agent.decision.view import AclUser, Inventory, NamedFile, RedisAccess
+from agent.engines.named_files import MAX_FILE_BYTES, pem_file
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.files import open_regular
 from agent.toolkit.text import clean, single_line
 from agent.toolkit.threads import in_thread
 
@@ -33,19 +36,30 @@ MIN_REPLICAS = "min-replicas-to-write"
 TIMEOUT_S = 5.0
 MAX_USERS = 100
 MAX_PASSWORDS = 4
+MAX_DISABLED_COMMANDS = 100
+COMMANDS_PER_REQUEST = 20
+CA_FILE = "tls-ca-cert-file"
+FILE_TIMEOUT_S = 1.0
 DATA_FORMATS = {(5, 0): 9, (7, 0): 10, (7, 2): 11, (7, 4): 12, (8, 6): 13, (8, 8): 14}
 """The first release of Redis that writes each version of the RDB format. Valkey sends an older replica the format that it can load."""
 IGNORED_RULES = frozenset({"sanitize-payload", "skip-sanitize-payload", "resetchannels", "alldbs"})
 """Whether Redis lists these depends on its version, and on how the user was created."""
 
 
-async def read_inventory(address: Address, peer_key_file: Path | None) -> Inventory | None:
-    """Read the server's settings, ACL users and modules. Return None if it does not respond."""
+DisabledByRun = dict[str, tuple[str, ...]]
+"""The disabled commands of the server with this `run_id`. They change only with a restart, and take long to read."""
+
+
+async def read_inventory(address: Address, peer_key_file: Path | None, cache: DisabledByRun | None = None) -> Inventory | None:
+    """Read what the members compare. Return None if the server does not respond."""
     try:
         async with asyncio.timeout(TIMEOUT_S), connected(address) as session:
             inventory = Inventory(redis=await read_access(session, await _read_key(peer_key_file)))
             try:
-                inventory = _with_info(inventory, str(await session.execute("INFO")))
+                fields = await session.info()
+                disabled = await _disabled_commands(session, fields.get("run_id", ""), {} if cache is None else cache)
+                inventory = replace(_with_info(inventory, fields), disabled_commands=disabled)
+                inventory = replace(inventory, files=await _read_files(session))
                 reply = await session.execute("CONFIG", "GET", *COMPARED, MIN_REPLICAS)
             except RedisRefused:
                 return inventory
@@ -58,8 +72,45 @@ async def read_inventory(address: Address, peer_key_file: Path | None) -> Invent
     return with_settings(inventory, settings)
 
 
-def _with_info(inventory: Inventory, info: str) -> Inventory:
-    fields = info_fields(info)
+async def _disabled_commands(session: RedisSession, run_id: str, cache: DisabledByRun) -> tuple[str, ...] | None:
+    """ACL CAT lists the commands by their original names, and COMMAND INFO finds them by their present ones. No new name is read."""
+    if run_id not in cache:
+        try:
+            listed = [*await _list(session, "ACL", "CAT", "fast"), *await _list(session, "ACL", "CAT", "slow")]
+            names = sorted({str(name) for name in listed if "|" not in str(name)})
+            disabled: list[str] = []
+            for start in range(0, len(names), COMMANDS_PER_REQUEST):
+                asked = names[start : start + COMMANDS_PER_REQUEST]
+                disabled += (name for name, info in zip(asked, await _list(session, "COMMAND", "INFO", *asked), strict=False) if not info)
+        except RedisRefused:
+            return None
+        cache.clear()
+        cache[run_id] = tuple(map(single_line, disabled))
+    return cache[run_id] if len(cache[run_id]) <= MAX_DISABLED_COMMANDS else None
+
+
+async def _list(session: RedisSession, *command: str) -> Sequence[object]:
+    reply = await session.execute(*command)
+    return reply if isinstance(reply, list) else ()
+
+
+async def _read_files(session: RedisSession) -> tuple[NamedFile, ...]:
+    """The CA file is left out if the agent cannot read it, as when it is only in the server's container."""
+    reply = [str(item) for item in await _list(session, "CONFIG", "GET", CA_FILE, "tls-port", "tls-auth-clients")]
+    settings = dict(zip(reply[::2], reply[1::2], strict=False))
+    path = Path(settings.get(CA_FILE, ""))
+
+    def read() -> NamedFile:
+        with open_regular(path) as file:
+            return pem_file(CA_FILE, file.read(MAX_FILE_BYTES).decode("latin-1"), admits_clients=settings.get("tls-auth-clients") != "no")
+
+    if settings.get("tls-port", "0") != "0" and path.is_absolute():
+        with contextlib.suppress(OSError):
+            return (await asyncio.wait_for(in_thread(read), FILE_TIMEOUT_S),)
+    return ()
+
+
+def _with_info(inventory: Inventory, fields: Mapping[str, str]) -> Inventory:
     product = "valkey" if "valkey_version" in fields else "redis"
     version = tuple(map(int, re.findall(r"\d+", fields.get(f"{product}_version", ""))[:3]))
     usage = (

@@ -204,7 +204,9 @@ def _is_compared(context: Context) -> bool:
     needs_agent=True,
     every_s=5.0,
     names=(
-        _aspect("same_settings", f"Each member has the primary's settings. {_HARM}", "postgres", "redis"),
+        _aspect(
+            "same_settings", f"Each member has the primary's settings, Redis commands, CAs and user name maps. {_HARM}", "postgres", "redis"
+        ),
         _aspect("same_version", f"No member has an older server than the primary. {_HARM}", "postgres", "redis"),
         _aspect("same_pg_hba", f"Each candidate has the primary's rules in pg_hba.conf. {_HARM}", "postgres"),
         _aspect("same_users", f"Each candidate has the primary's ACL users, which Redis does not replicate. {_HARM}", "redis", "sentinel"),

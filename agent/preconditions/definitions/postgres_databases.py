@@ -17,7 +17,7 @@ from agent.decision.election.quorum import is_fresh
 from agent.decision.findings import MAX_PUBLISHED, Finding
 from agent.decision.severity import Severity
 from agent.decision.view import View
-from agent.engines.postgres.databases import Databases
+from agent.engines.postgres.databases import DICTIONARY_FILE, TIME_ZONE, Databases
 from agent.preconditions.definition import Context, Observation, ResultName, Scope, failed, precondition, unknown, untestable
 from agent.preconditions.local_postgres import local_postgres
 from agent.toolkit.instant import Instant, observer_elapsed_s
@@ -32,6 +32,7 @@ DATABASES_PER_INTERVAL = 4
 BUDGET_S = 1.0
 PLANNED_CHANGE_BUDGET_S = 5.0
 MAX_SUBJECTS = 3
+MORE_DATA = "more data"
 _OTHER_ORDER = "queries there can miss rows, and unique indexes can accept duplicates"
 _REINDEX = "Rebuild the indexes that use it, and then refresh the version (docs/postgres.md#collation-versions)"
 _SAME_SYSTEM = "Give it the primary's versions of the C library and ICU, or see docs/postgres.md#collation-versions"
@@ -65,7 +66,7 @@ def _new_survey(context: Context) -> _Survey:
     consequence="applications get errors while it is the primary",
     remedy="Install the locale or the package there",
     names=(
-        ResultName(USABLE, "Every database opens on every member, and [its libraries](postgres.md#locales-and-extensions) are installed."),
+        ResultName(USABLE, "Every database opens on every member, and [what it needs](postgres.md#locales-and-extensions) is installed."),
         ResultName(
             COLLATIONS, "Every member has the [collation versions](postgres.md#collation-versions) that the indexes were built with."
         ),
@@ -86,7 +87,11 @@ async def postgres_databases(context: Context) -> AsyncIterator[Observation]:
     databases = survey.databases
     is_current = not survey.error and not databases.outdated
     if (view := context.view) is not None:
-        faults = [*_within_limit(_unusable(databases, context.node)), *_mismatches(databases, context.node)]
+        faults = [
+            *_within_limit(_unusable(databases, context.node), "more"),
+            *_within_limit(_missing_data(databases, context.node), MORE_DATA),  # apart, so that an older agent has the same other subjects
+            *_mismatches(databases, context.node),
+        ]
         for observation in assess(faults, view, context.clock.now(), is_current=is_current):
             yield observation
     if not is_current:
@@ -134,14 +139,22 @@ def _unusable(databases: Databases, node: str) -> Iterator[Observation]:
         yield failed(subject, f"{sentence}, which is used in {_listed(names)}")
 
 
-def _within_limit(faults: Iterable[Observation]) -> Iterator[Observation]:
+def _missing_data(databases: Databases, node: str) -> Iterator[Observation]:
+    for subject in {subject for database in databases.known.values() for subject in database.missing_data}:
+        names = _listed(name for name, database in databases.known.items() if subject in database.missing_data)
+        consequence = "applications get wrong dates and times while it is the primary" if subject.startswith(TIME_ZONE) else None
+        sentence = f"{node} lacks the {subject}, which is used in {names}"
+        yield failed(subject, sentence, consequence=consequence, remedy="Install the package or the file there")
+
+
+def _within_limit(faults: Iterable[Observation], rest_subject: str) -> Iterator[Observation]:
     """Sum up the faults that a heartbeat has no room for. Members that have the same ones give them the same subject."""
     ordered = sorted((fault.named(USABLE) for fault in faults), key=lambda fault: fault.subject, reverse=True)
     yield from ordered[:MAX_SUBJECTS]
     if rest := [fault.subject for fault in ordered[MAX_SUBJECTS:]]:
         first = ordered[MAX_SUBJECTS]
         more = f"; see also {_listed(rest[1:])}" if rest[1:] else ""
-        yield replace(first, subject=f"more {zlib.crc32(repr(rest).encode()):08x}", sentence=first.sentence + more)
+        yield replace(first, subject=f"{rest_subject} {zlib.crc32(repr(rest).encode()):08x}", sentence=first.sentence + more)
 
 
 def _mismatches(databases: Databases, node: str) -> Iterator[Observation]:
@@ -184,6 +197,12 @@ def _may_lead(view: View, member: str) -> bool:
     return is_leader or not exclusion_by_settings(member, view.group, record, view.members.get(member))
 
 
+def _looks_for(view: View, member: str, subject: str) -> bool:
+    """An older agent reports no missing time zone or dictionary file, whatever its host has."""
+    inventory = view.members[member].inventory
+    return not subject.startswith((TIME_ZONE, DICTIONARY_FILE, MORE_DATA)) or (inventory is not None and inventory.files is not None)
+
+
 def assess(faults: Iterable[Observation], view: View, now: Instant, *, is_current: bool) -> Iterator[Observation]:
     """Give each fault its severity. It is critical once another member has been seen without it, and until all have been seen with it."""
     leader = "" if view.lease.record is None else view.lease.record.holder
@@ -192,7 +211,7 @@ def assess(faults: Iterable[Observation], view: View, now: Instant, *, is_curren
     critical = {(finding.name, finding.subject) for finding in _findings(view, view.node) if finding.degrades}
     own = {(fault.name, fault.subject): fault for fault in faults}
     for key, fault in own.items():
-        is_absent_elsewhere = any(key not in theirs for theirs in others.values())
+        is_absent_elsewhere = any(key not in theirs and _looks_for(view, name, fault.subject) for name, theirs in others.items())
         is_critical = (is_absent_elsewhere or not are_all_examined) if key in critical else (is_absent_elsewhere and is_current)
         if not is_critical or not _may_lead(view, view.node):
             yield replace(fault, severity=Severity.WARNING, member="")

@@ -59,6 +59,31 @@ async def test_missing_libraries_and_locales_are_found_and_no_library_is_loaded(
         assert databases.missing_libraries == {"absent", str(library)}
 
 
+@pytest.mark.parametrize("version", oldest_and_newest())
+async def test_missing_time_zones_and_dictionary_files_are_found(version) -> None:
+    with PostgresServer(bin_dir=all_bin_dirs()[version]) as server:
+        copy_new_cluster(server)
+        server.start()
+        server.psql(
+            """ALTER DATABASE postgres SET timezone = 'Europe/Berlin'; CREATE ROLE app; ALTER ROLE app SET timezone = 'UTC+3';
+            CREATE FUNCTION today() RETURNS date SET timezone = 'Asia/Tokyo' LANGUAGE sql AS 'SELECT current_date';
+            CREATE TEXT SEARCH DICTIONARY words (template = synonym, synonyms = synonym_sample);
+            CREATE TEXT SEARCH DICTIONARY spell (template = ispell, DictFile = ispell_sample, AffFile = ispell_sample, StopWords = german);
+            CREATE TEXT SEARCH DICTIONARY phrases (template = thesaurus, dictfile = thesaurus_sample, dictionary = english_stem)"""
+        )
+        assert (await examined(server)).known["postgres"] == Database()
+        server.psql(
+            """UPDATE pg_db_role_setting SET setconfig = '{TimeZone=Gone/Berlin}' WHERE setrole = 0;
+            UPDATE pg_proc SET proconfig = '{TimeZone=Gone/Tokyo}' WHERE proname = 'today';
+            UPDATE pg_ts_dict SET dictinitoption = replace(dictinitoption, '_sample', '_gone')"""
+        )
+        assert (await examined(server)).known["postgres"].missing_data == (
+            *(f"dictionary file {name}" for name in ("ispell_gone.affix", "ispell_gone.dict", "synonym_gone.syn", "thesaurus_gone.ths")),
+            "time zone Gone/Berlin",
+            "time zone Gone/Tokyo",
+        )
+
+
 async def test_collation_mismatch_names_its_indexes_and_an_older_package_is_found(postgres) -> None:
     require_icu(postgres)
     postgres.psql("CREATE EXTENSION pg_trgm; CREATE COLLATION own (provider = icu, locale = 'de')")

@@ -20,7 +20,7 @@ from checks.crash_loop import RestartWatch, RestartWatchOptions
 from checks.findings import Cause, Finding, alert_only, conclude, degraded, healthy, joined, unhealthy, unknown
 from checks.network import Progress, TargetCheck, join_some
 
-PROPERTIES = ("LoadState", "ActiveState", "SubState", "Result", "NRestarts", "ConsistsOf")
+PROPERTIES = ("LoadState", "ActiveState", "SubState", "FreezerState", "Result", "NRestarts", "ConsistsOf")
 MAX_LISTED = 3
 
 
@@ -103,7 +103,7 @@ exporter:
         instances = [name for name in properties.get("ConsistsOf", "").split() if name.startswith(f"{unit.removesuffix('.service')}@")]
         units = [properties | {"Id": unit}]
         if finding.status is Status.HEALTHY and properties.get("SubState") == "exited" and instances:
-            units = await _show(progress, ("Id", "ActiveState", "NRestarts"), *sorted(instances))
+            units = await _show(progress, ("Id", "ActiveState", "FreezerState", "NRestarts"), *sorted(instances))
             finding = _instances_finding(unit, units)
         return await self._conclude(
             progress, finding, units, SystemdFacts(properties.get("ActiveState", ""), properties.get("SubState", ""), restarts)
@@ -134,10 +134,21 @@ def _instances_finding(unit: str, instances: list[dict[str, str]]) -> Finding:
         for instance in instances
         if instance.get("ActiveState") not in {"active", "reloading"}
     ]
+    if len(down) < len(instances) and (frozen := [instance.get("Id", "") for instance in instances if _is_frozen(instance)]):
+        return _frozen_finding(frozen[0])
     if not down:
         return healthy(f"{unit} and all its instances are active")
     report = unhealthy if len(down) == len(instances) else degraded
     return report(Cause.NOT_RUNNING, f"{unit} is active, but {join_some(down, limit=MAX_LISTED)}")
+
+
+def _is_frozen(properties: Mapping[str, str]) -> bool:
+    """The state may also be `frozen-by-parent`. systemd has had the property since version 246."""
+    return properties.get("FreezerState", "").startswith(("frozen", "freezing"))
+
+
+def _frozen_finding(unit: str) -> Finding:
+    return alert_only(Cause.PAUSED, f"{unit} is frozen. To resume it, run: systemctl thaw {unit}")
 
 
 def evaluate(unit: str, level: Level, properties: Mapping[str, str], new_restarts: int) -> Finding:
@@ -155,6 +166,8 @@ def evaluate(unit: str, level: Level, properties: Mapping[str, str], new_restart
     if active != "active":
         result = properties.get("Result", "")
         return unhealthy(Cause.NOT_RUNNING, f"{unit} is {active or 'not active'}{f': {result}' if result not in {'', 'success'} else ''}")
+    if _is_frozen(properties):
+        return _frozen_finding(unit)
     if level is Level.DEEP and new_restarts > 0:
         count_text = "once" if new_restarts == 1 else f"{new_restarts} times"
         return degraded(Cause.RESTARTED, f"{unit} is active, but restarted {count_text} since the last check")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 from collections.abc import Iterator
 
 import pytest
@@ -51,6 +52,30 @@ async def test_active_inactive_and_missing_units_are_reported(host: SystemdServe
     assert (stopped.status, stopped.sentence) == (Status.UNHEALTHY, "job.service is inactive")
     absent = await probe(make_check("jbo.service"))
     assert (absent.status, absent.sentence) == (Status.UNHEALTHY, "unit jbo.service does not exist on this host")
+
+
+async def test_frozen_unit_is_unhealthy_and_triggers_nothing(host: SystemdServer) -> None:
+    from tests.plugins.left_out import left_out  # noqa: PLC0415 (a plugin must not be imported before pytest loads it)
+
+    if (bus := shutil.which("dbus-daemon")) is None:
+        left_out("no D-Bus, which `systemctl freeze` needs", "install the package dbus")
+    host.write("dbus.socket", "[Socket]\nListenStream=/run/dbus/system_bus_socket\n")
+    command = f"{bus} --system --address=systemd: --nofork --nopidfile --systemd-activation"
+    host.write("dbus.service", f"Requires=dbus.socket\nAfter=dbus.socket\n[Service]\nType=notify\nExecStart={command}\n")
+    host.systemctl("start", "dbus.service", "job.service")
+
+    def is_frozen() -> bool:
+        host.systemctl("freeze", "job.service")  # it fails until systemd has connected to the bus
+        return host.systemctl("show", "--property=FreezerState", "job.service") == "FreezerState=frozen"
+
+    await eventually_async(is_frozen)
+    try:
+        result = await probe(make_check("job.service"))
+    finally:
+        host.systemctl("thaw", "job.service")
+    assert (result.status, result.causes, result.is_alert_only) == (Status.UNHEALTHY, ("paused",), True)
+    assert result.sentence == "job.service is frozen. To resume it, run: systemctl thaw job.service"
+    assert (await probe(make_check("job.service"))).status is Status.HEALTHY
 
 
 async def test_check_without_a_unit_reports_any_failed_unit(host: SystemdServer) -> None:

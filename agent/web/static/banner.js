@@ -29,18 +29,32 @@ const isProblem = (verdict) => verdict.level !== "good" || Boolean(verdict.step.
 const symbolOf = (verdict) => symbol(verdict.level === "good" && isProblem(verdict) ? "info" : verdict.level);
 const byId = (id) => document.getElementById(id);
 
+// The most urgent problem is the headline. Without one, the headline counts what is healthy.
+function summaryOf(verdicts, status) {
+  if (isProblem(verdicts[0]) || verdicts.length === 1) return "";
+  const local = status.checks.filter((check) => check.status === "healthy").length;
+  const checks = status.others.reduce((sum, node) => sum + node.healthy_checks, local);
+  const groups = status.groups.length;
+  const subjects = [groups && counted(groups, "group"), checks && counted(checks, "check")].filter(Boolean).join(" and ");
+  const notices = verdicts.filter(isProblem).length;
+  return `${subjects} ${groups + checks === 1 ? "is" : "are"} healthy${notices ? `, with ${counted(notices, "notice")}` : ""}`;
+}
+
 // `approvals` are the remediation runs that wait for approval.
 export function showBanner(verdicts, status, historyOf, approvals) {
   const [first, ...rest] = verdicts;
   const { level, sentence, why, step, alternative, group } = first;
   const pause = group?.paused ? pauseOf(historyOf(group), status.wall_s) : "";
-  const healthy = isProblem(first) ? [] : rest.filter((item) => !isProblem(item));
-  const lines = [why, pause, healthy.flatMap((item) => [item.sentence, item.why]).filter(Boolean).join(" · ")].filter(Boolean);
-  show(byId("verdict"), [level, sentence, lines], () => [
-    within("h1", null, symbolOf(first), element("span", sentence)), ...lines.map((line) => element("p", line, "why")),
+  const summary = summaryOf(verdicts, status);
+  const further = rest.filter(isProblem);
+  const headline = summary || `${sentence}${further.length ? ` (and ${counted(further.length, "more problem")})` : ""}`;
+  const healthy = verdicts.filter((item) => !isProblem(item)).flatMap((item) => [item.group && item.sentence, item.why]);
+  const lines = [summary ? healthy.filter(Boolean).join(" · ") : why, pause].filter(Boolean);
+  show(byId("verdict"), [level, headline, lines], () => [
+    within("h1", null, symbolOf(first), element("span", headline)), ...lines.map((line) => element("p", line, "why")),
   ]);
   show(byId("advice"), [step, alternative, approvals.map((run) => run.identity)], () => [...advice(first), ...approvals.map(asked)]);
-  showFurther(rest.filter(isProblem));
+  showFurther(further);
   showFailovers(status.groups.map((item) => failoversOf(item, historyOf(item), status.wall_s)).filter(Boolean));
   announce(verdicts.slice(0, MAX_FURTHER_PROBLEMS + 1));
 }
@@ -62,10 +76,12 @@ function showFailovers(notices) {
 }
 
 // Sets the banner's colour, and the tab's title and icon.
-export function showLevel([{ level, sentence }, ...rest]) {
+export function showLevel(verdicts, status) {
+  const [{ level, sentence }, ...rest] = verdicts;
+  const summary = status && summaryOf(verdicts, status);
   const further = rest.filter(isProblem).length;
   byId("banner").dataset.level = level;
-  document.title = `${SYMBOLS[level]} ${sentence}${further ? ` (+${further})` : ""}`;
+  document.title = `${SYMBOLS[level]} ${summary || `${sentence}${further ? ` (+${further})` : ""}`}`;
   const href = `/static/${level}.svg`;
   if (byId("icon").getAttribute("href") !== href) byId("icon").setAttribute("href", href);
 }

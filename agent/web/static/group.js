@@ -26,7 +26,7 @@ export function showGroup(group, changes, status, isInBanner) {
   const card = cardOf(group);
   const part = (name) => card.querySelector(`.${name}`);
   const verdict = verdictOf(group);
-  const subtitle = [group.engine, group.engine === "service" ? "" : `${group.engine === "redis" ? "async" : group.durability} replication`].filter(Boolean).join(" · ");
+  const subtitle = subtitleOf(group);
   card.dataset.level = verdict.level;
   show(card.querySelector("h2"), [verdict.level, subtitle], () => [
     symbol(verdict.level), element("span", group.name), element("span", subtitle, "small"),
@@ -64,6 +64,12 @@ export function showGroup(group, changes, status, isInBanner) {
   const lines = () => facts.map((fact) => element("p", fact, "small"));
   show(part("details"), facts, () => [folded(`${group.name} details`, "Epoch, lease, votes and fencing", ...lines())]);
   return card;
+}
+
+// In Redis, `sync` restricts which replica is promoted. No write waits for one.
+function subtitleOf({ engine, durability }) {
+  if (engine === "service") return engine;
+  return `${engine} · ${durability} ${engine === "redis" && durability === "sync" ? "durability" : "replication"}`;
 }
 
 function candidateText(group) {

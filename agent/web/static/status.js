@@ -70,7 +70,7 @@ function showStatus() {
   showTraffic(lastStatus);
   showGates(lastStatus);
   showNode(lastStatus);
-  if (!connectionError) showLevel(verdicts);
+  if (!connectionError) showLevel(verdicts, lastStatus);
 }
 
 // Old data must never look current.

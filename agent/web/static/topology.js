@@ -21,12 +21,13 @@ function memberOf(member, group) {
   const isCurrent = member.state !== "down" && member.is_reachable; // otherwise the position is stale, or only a checkpoint
   const replicates = isCurrent && group.engine !== "service" && member.role !== "witness";
   const isSync = Boolean(group.sync_set?.includes(member.name));
+  const isStreaming = replicates && member.receiving && member.upstream === group.leader;
   const routing = [...member.routes.filter((vip) => vip.present), ...member.signposts.filter((endpoint) => endpoint.here)];
   return {
     name: member.name,
     role: member.role,
     title: titleOf(member, group, isSync),
-    link: replicates && member.receiving && member.upstream === group.leader ? (isSync ? "sync" : "async") : "unlinked",
+    link: group.engine === "service" ? "independent" : isStreaming ? (isSync ? "sync" : "async") : "unlinked",
     problem: problemOf(member, group.writes),
     values: [
       ...(replicates ? [...lagOf(member), ...positionOf(member, group.engine)] : []),
@@ -45,6 +46,7 @@ function problemOf(member, writes) {
 
 function titleOf(member, group, isSync) {
   if (member.role !== "standby" || group.engine === "service") return member.role;
+  if (group.engine === "redis" && group.durability === "sync") return "replica";
   return `${isSync ? "sync" : "async"} ${["redis", "sentinel"].includes(group.engine) ? "replica" : "standby"}`;
 }
 

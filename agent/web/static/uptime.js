@@ -24,7 +24,9 @@ export function showUptime(status) {
   const notes = [problem, ...(report?.problems ?? []).map((text) => `The figures may be incomplete. ${text}`)].filter(Boolean);
   show(byId("uptime-notes"), notes, () => notes.map((note) => element("p", `${note}.`, "notice fair")));
   const listed = (report?.subjects ?? []).filter((subject) => subject.kind === "group" || subject.objective?.state === "missed");
-  show(byId("uptime-subjects"), listed, () => listed.slice(0, LATEST_OUTAGES).map((subject) => subjectLine(subject, report)));
+  const services = status.groups.filter((group) => group.engine === "service").map((group) => group.name);
+  const line = (subject) => subjectLine(subject, report, services.includes(subject.name));
+  show(byId("uptime-subjects"), [listed, services], () => listed.slice(0, LATEST_OUTAGES).map(line));
   show(byId("uptime-outages"), [report?.outages, report?.omitted_outages], () => report === null ? [] : [outagesPart(report)]);
   return report;
 }
@@ -39,8 +41,8 @@ function showPeriod({ name, title, period }) {
   ));
 }
 
-function subjectLine(subject, report) {
-  const what = subject.kind === "group" ? "accepts writes" : `on ${subject.node}`;
+function subjectLine(subject, report, isService) {
+  const what = subject.kind === "group" ? (isService ? "serves" : "accepts writes") : `on ${subject.node}`;
   return within(
     "li", null,
     within("span", null, element("strong", subject.name), " ", element("span", what, "small")),

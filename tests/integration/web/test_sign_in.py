@@ -27,7 +27,7 @@ async def sign_in(browser: Browser) -> None:
         assert await page.run("return fetch('/', {credentials: 'omit'}).then((response) => response.status)") == 401
         for credentials in (f"anna:{READER}@", ""):  # the browser remembers them
             await asyncio.to_thread(browser.open, f"http://{credentials}{ADDRESS}:8480/")
-            await page.wait_for_text("h1", "pg-main")
+            await page.wait_for_text("#verdict", "pg-main")
             await page.wait_for_texts("#statuses button", ["All 2", "2 healthy"])
             status = await page.run("return import('/static/source.js').then((source) => source.get('/api/v1/status'))")
             assert status["node"] == "pg1"

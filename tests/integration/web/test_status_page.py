@@ -38,7 +38,7 @@ async def page(browser: Browser, fake_agent: FakeAgent) -> AsyncIterator[Page]:
     async with serving(fake_agent) as port:
         page = Page(browser)
         await asyncio.to_thread(browser.open, f"http://127.0.0.1:{port}/")
-        await page.wait_for_text("h1", "pg-main")
+        await page.wait_for_text("#verdict", "pg-main")
         await asyncio.to_thread(browser.errors)  # discard the errors of the previous page
         yield page
         assert await asyncio.to_thread(browser.errors) == []
@@ -63,7 +63,7 @@ async def test_unreachable_agent_links_only_to_the_nodes_that_have_a_page(browse
     page = Page(browser)
     async with serving(fake_agent) as port:
         await asyncio.to_thread(browser.open, f"http://127.0.0.1:{port}/")
-        await page.wait_for_text("h1", "pg-main")
+        await page.wait_for_text("#verdict", "pg-main")
     await page.wait_for_text("#silence", "This agent is unreachable")
     assert await page.texts("#elsewhere a") == ["pg3"]
 
@@ -128,8 +128,28 @@ async def test_the_worst_group_comes_first(page: Page, fake_agent: FakeAgent) ->
     await page.wait_for_text("h1", "zz: WRITE OUTAGE for 42 s")
     assert str(await page.run("return document.title")) == "✖ zz: WRITE OUTAGE for 42 s"
     fake_agent.document = document()
-    await page.wait_for_text("h1", "pg-main: healthy (primary: pg1)")
+    await page.wait_for_text("#verdict", "pg-main: healthy (primary: pg1)")
     assert await page.run("return document.querySelectorAll('article').length") == 1
+
+
+async def test_headline_sums_up_all_groups_and_checks(page: Page, fake_agent: FakeAgent) -> None:
+    fake_agent.document = replace(document(), groups=(group(), group(name="cache")))
+    await page.wait_for_text("h1", "2 groups and 2 checks are healthy")
+    assert await page.tab() == ("good", "✔ 2 groups and 2 checks are healthy")
+    await page.wait_for_text(".why", "pg-main: healthy (primary: pg1) · cache: healthy (primary: pg1)")
+    fake_agent.document = replace(document(), groups=(group(writes=WRITE_OUTAGE), group(name="cache", writes=WRITE_OUTAGE)))
+    await page.wait_for_text("h1", "pg-main: WRITE OUTAGE for 42 s (and 1 more problem)")
+
+
+async def test_redis_with_sync_durability_is_not_async_and_a_service_has_no_links(page: Page, fake_agent: FakeAgent) -> None:
+    fake_agent.document = replace(document(), groups=(group(engine="redis", durability="sync", sync_set=None),))
+    await page.wait_for_texts("article h2 .small", ["redis · sync durability"])
+    assert set(await page.texts(".standby .role")) == {"replica"}
+    links = "return [...document.querySelectorAll('.standby li')].some((item) => getComputedStyle(item, '::before').display !== 'none')"
+    assert await page.run(links)
+    fake_agent.document = replace(document(), groups=(group(engine="service"),))
+    await page.wait_for_texts("article h2 .small", ["service"])
+    assert not await page.run(links)
 
 
 async def test_suggested_command_can_be_copied(page: Page, fake_agent: FakeAgent) -> None:
@@ -201,7 +221,7 @@ async def test_page_falls_back_to_polling_when_no_live_stream_is_free(
     page = Page(browser)
     async with serving(fake_agent) as port:
         await asyncio.to_thread(browser.open, f"http://127.0.0.1:{port}/")
-        await page.wait_for_text("h1", "primary: pg1")
+        await page.wait_for_text("#verdict", "primary: pg1")
         fake_agent.document = replace(document(), groups=(group(writes=WRITE_OUTAGE),))
         await page.wait_for_text("h1", "WRITE OUTAGE")
     await asyncio.to_thread(browser.errors)

@@ -14,6 +14,7 @@ from agent.decision.election.fitness import planned_change
 from agent.decision.event_kind import EventKind
 from agent.decision.findings import STARTING, Finding, FindingState
 from agent.decision.preconditions import CLIENT_CONNECTION, ClientReport
+from agent.decision.routing.client_route import running_leader
 from agent.decision.severity import Severity
 from agent.decision.view import ServiceState, View
 from agent.engines.contract import SupportsSettings
@@ -26,10 +27,12 @@ from agent.preconditions.testing import Tester
 from agent.reporting.inventories import REPORT_PERIODS
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.threads import in_thread
-from agent.toolkit.waiting import cancel_and_wait
+from agent.toolkit.waiting import cancel_and_wait, wait_for_event
 
 FIRST_TEST_WITHIN_S = 3.0
 """The first tests after a start or reload are spread over this time."""
+REPEAT_AFTER_S = 1.0
+"""After a change of leader, the tests are spread in the same way. They first wait this long, so that client routing is updated first."""
 MIN_INTERVAL_S = 0.5
 FAILING_INTERVAL_S = 5.0
 PUBLISH_INTERVAL_S = 10.0
@@ -56,6 +59,9 @@ class PreconditionRunner:
         """When each test that can make a member unfit last ran, if it had to."""
         self._published: dict[str, tuple[Instant, ClientReport | None]] = {}
         self._states: dict[str, ServiceState] = {}
+        self._epochs: dict[str, tuple[int, Instant]] = {}
+        """For each group, the last epoch that had a running primary, and when this node first saw that."""
+        self._due: dict[Tester, asyncio.Event] = {}
 
     async def reconfigure(self, configuration: Configuration) -> None:
         """Start the tests that apply to the configuration. Those that applied before keep their results until they have run again."""
@@ -71,6 +77,7 @@ class PreconditionRunner:
         self._untested = critical - ({*self._testers} - self._untested)
         self._testers = testers
         self._tested_at = {tester: moment for tester, moment in self._tested_at.items() if tester in testers}
+        self._due = {tester: asyncio.Event() for tester in testers}
         clients = (tester.context for tester in testers if tester.precondition.name == CLIENT_CONNECTION)
         self._clients = {context.group_name: ClientAttempts.of(context) for context in clients}
         self._tasks = [
@@ -118,12 +125,30 @@ class PreconditionRunner:
         if self._states.get(group) is not view.service.state:  # another role has other tests
             self._states[group] = view.service.state
             self._publish(group)
+        self._note_epoch(group, view)
         change = planned_change(view)
         last_change, task = self._changes.get(group, ("", None))
         if change and change != last_change:
             if task is not None:
                 task.cancel()
             self._changes[group] = change, asyncio.create_task(self._test_successor(group, change), name="test the successor")
+
+    def _note_epoch(self, group: str, view: View) -> None:
+        """Repeat the tests once a new primary runs, because the earlier results say little about the next failover."""
+        record = view.lease.record
+        if record is None or (group in self._epochs and self._epochs[group][0] == record.epoch):
+            return
+        now = self._parts.clock.now()
+        if running_leader(view, now) is None:
+            return
+        self._epochs[group] = record.epoch, now
+        for tester in self._fitness_testers(group):
+            if tester in self._tested_at:
+                delay_s = REPEAT_AFTER_S + FIRST_TEST_WITHIN_S * self._parts.clock.fraction()
+                asyncio.get_running_loop().call_later(delay_s, self._due[tester].set)
+
+    def _predates_epoch(self, group: str, moment: Instant) -> bool:
+        return group not in self._epochs or observer_elapsed_s(moment, self._epochs[group][1]) > 0
 
     async def _test_successor(self, group: str, change: str) -> None:
         await asyncio.gather(*map(self._test_for_change, self._fitness_testers(group)))
@@ -140,14 +165,17 @@ class PreconditionRunner:
     def _fitness_testers(self, group: str) -> list[Tester]:
         return [tester for tester in self._testers if tester.precondition.rules_out_successor and tester.context.group_name in ("", group)]
 
-    def _tested_wall_s(self, group: str) -> float | None:
+    def _tested(self, group: str) -> tuple[float | None, int]:
+        """Return the report's `tested_wall_s` and `tested_epoch`."""
         testers = [tester for tester in self._fitness_testers(group) if tester.precondition.scope.is_published]
         moments = [self._tested_at.get(tester) for tester in testers if tester.precondition.runs_while(tester.context)]
         moments += self._clients[group].passes().values() if group in self._clients else ()
         if self._untested or None in moments:
-            return None
+            return None, 0
         now = self._parts.clock.now()
-        return round(self._parts.clock.wall_s() - max((observer_elapsed_s(moment, now) for moment in moments if moment), default=0.0), 1)
+        oldest = max(filter(None, moments), key=lambda moment: observer_elapsed_s(moment, now), default=now)
+        epoch = 0 if self._predates_epoch(group, oldest) else self._epochs[group][0]
+        return round(self._parts.clock.wall_s() - observer_elapsed_s(oldest, now), 1), epoch
 
     def results(self) -> tuple[Finding, ...]:
         """Return all results of this node. A group's comparisons are as recent as its last status."""
@@ -156,15 +184,19 @@ class PreconditionRunner:
     async def _repeat(self, tester: Tester) -> None:
         await asyncio.sleep(FIRST_TEST_WITHIN_S * self._parts.clock.fraction())
         await self._test(tester)
-        pause = ClientAttempts.of(tester.context).pause if tester.precondition.name == CLIENT_CONNECTION else asyncio.sleep
+        due = self._due[tester]
+        pause = ClientAttempts.of(tester.context).pause if tester.precondition.name == CLIENT_CONNECTION else partial(wait_for_event, due)
         while tester.precondition.scope is not Scope.FILE:
             await pause(_interval_s(tester))
+            due.clear()
             await self._test(tester)
 
     async def _test(self, tester: Tester, *, counts_at_once: bool = False) -> None:
         tests_fitness = tester.precondition.rules_out_successor and tester.precondition.runs_while(tester.context)
         before = await tester.run(counts_at_once=counts_at_once)
-        is_first = tester not in self._tested_at
+        last = self._tested_at.get(tester)
+        groups = (group for group in self._epochs if tester.context.group_name in ("", group))
+        is_first = last is None or any(self._predates_epoch(group, last) for group in groups)
         if tests_fitness:
             self._tested_at[tester] = self._parts.clock.now()
         else:
@@ -206,7 +238,8 @@ class PreconditionRunner:
             )
             client = self._clients[name].report() if name in self._clients else None
             self._published[name] = self._parts.clock.now(), client
-            report = replace(report, client=client, tested_wall_s=self._tested_wall_s(name))
+            tested_wall_s, tested_epoch = self._tested(name)
+            report = replace(report, client=client, tested_wall_s=tested_wall_s, tested_epoch=tested_epoch)
             loop.set_preconditions(self._login_requests[name].added_to(report) if name in self._login_requests else report)
 
 

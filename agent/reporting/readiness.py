@@ -48,7 +48,7 @@ def readiness_of(group: GroupStatus, view: View, wall_s: float) -> ReadinessStat
     nodes = (member.name for member in group.members if member.is_reachable and member.name in view.members)
     reports = {name: view.members[name].preconditions or PreconditionReport() for name in nodes}
     times = [report.tested_wall_s for report in reports.values() if report.tested_wall_s is not None]
-    untested = [name for name, report in reports.items() if report.tested_wall_s is None or len(report.findings) >= MAX_PUBLISHED]
+    untested = [name for name, report in reports.items() if not _is_complete(report, group.epoch)]
     gaps = [*dict.fromkeys(_not_passed(group, candidate)), *([f"the tests on {', '.join(untested)}"] if untested else [])]
     if gaps or candidate not in reports:
         sentence = f"Failover to {candidate} is possible, but not confirmed by {', '.join(gaps) or 'its tests'}"
@@ -58,6 +58,10 @@ def readiness_of(group: GroupStatus, view: View, wall_s: float) -> ReadinessStat
     scope = "with" if includes_client else "without"
     sentence = f"Failover to {candidate} is ready (tested {age} ago, {scope} the application's connection)"
     return ReadinessStatus(is_ready=True, candidate=candidate, tested_wall_s=min(times), includes_client=includes_client, sentence=sentence)
+
+
+def _is_complete(report: PreconditionReport, epoch: int | None) -> bool:
+    return report.tested_wall_s is not None and report.tested_epoch in (None, epoch) and len(report.findings) < MAX_PUBLISHED
 
 
 def _counts_against(finding: Finding, candidate: str) -> bool:

@@ -46,7 +46,8 @@ class CandidateTest:
             return not_tested
         rules = None if member.inventory is None else member.inventory.access_rules
         is_pooled = route.is_pooled and not self.check
-        circumstances = connection, leader, is_pooled, not route.report.problem, member.incarnation, rules, planned_change(view)
+        epoch = view.lease.record and view.lease.record.epoch
+        circumstances = connection, leader, epoch, is_pooled, not route.report.problem, member.incarnation, rules, planned_change(view)
         if self.last is None or self.pace.is_due(circumstances, context.clock.now()):
             self.last = await self._compare(connection, leader, is_pooled=is_pooled)
             self.pace.note_attempt(circumstances, context.clock.now())

@@ -67,7 +67,7 @@ STORED = b"""
 "done_bytes":0,"total_bytes":0},"outdated_data":"outdated","is_position_uncertain":true,
 "preconditions":{"findings":[{"name":"vip_link","node":"pg1","state":"failed","severity":"critical","group":"","subject":"","sentence":"",
 "consequence":"","remedy":"","since_wall_s":0.0,"member":"pg1","source":"precondition","is_pending":false}],
-"has_vip_link":false,"tested_for":"id","login_request":"own","client":null,"tested_wall_s":null,
+"has_vip_link":false,"tested_for":"id","login_request":"own","client":null,"tested_wall_s":null,"tested_epoch":null,
 "login_answers":[{"request":"other","failures":[{"purpose":"monitor login","sentence":"rejected","is_rejected":true}]}]},
 "addresses":["192.0.2.11"],"reads_recent_history":true,"is_stopping":true,"is_copying":true,"successor":"pg2","downtime_s":2.5,
 "findings":[{"name":"warning","node":"","state":"failed",

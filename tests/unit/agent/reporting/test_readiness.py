@@ -87,6 +87,8 @@ def test_accepted_route_is_not_awaited() -> None:
             (False, None, False),
         ),
         (None, TESTED, (False, None, False)),
+        (replace(TESTED, tested_epoch=3), TESTED, (True, WALL_S - 5, False)),
+        (TESTED, replace(TESTED, tested_epoch=2), (False, None, False)),
         (PreconditionReport(), TESTED, (False, None, False)),
         *(
             (replace(TESTED, findings=(Finding("vip_link", "pg2", state, "critical"),)), TESTED, (False, None, False))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
@@ -268,6 +269,14 @@ def _local_coordination(view: View) -> CoordinationView:
     return view.coordination if view.standby_site is None or view.node in view.group.voters else view.standby_site.coordination
 
 
+def _niceness_of(pid: int) -> int | None:
+    """The greeting cannot carry it, because an older agent rejects a message with an unknown field."""
+    try:
+        return os.getpriority(os.PRIO_PROCESS, pid)
+    except OSError:
+        return None
+
+
 def _watchdog_status(watchdog: WatchdogClient) -> WatchdogStatus:
     """Return the status from the watchdog's greeting. Only the state of its device changes while the watchdog runs."""
     greeting = watchdog.greeting
@@ -281,4 +290,5 @@ def _watchdog_status(watchdog: WatchdogClient) -> WatchdogStatus:
         oom_protected=greeting.oom_protected,
         device=greeting.device,
         suspension=watchdog.suspension,
+        niceness=_niceness_of(greeting.pid),
     )

@@ -65,10 +65,7 @@ IN_CONTAINER = Remedies(
     fences_missing=Step("The agent restarts a watchdog that is not running. If this lasts, see the container log of {node}"),
     watchdog_down_here=_WATCHDOG_RESTARTS,
     watchdog_down_there=_WATCHDOG_RESTARTS,
-    watchdog_privileges=(
-        "Give the container of {node} the ulimits memlock=-1 and rtprio=50, and the capability SYS_PTRACE. "
-        "OOM protection is not available in a container"
-    ),
+    watchdog_privileges="Give the container of {node} the capabilities IPC_LOCK, SYS_NICE and SYS_PTRACE",
     watchdog_keeps_group="The reload is retried automatically. If this lasts, see the container log of {node}",
     stop_all_agents="stop the agent's container on every node",
     reload_postgres="Run `SELECT pg_reload_conf()` there",

@@ -588,6 +588,8 @@ class WatchdogStatus:
     """The watchdog device that resets the machine: `yes` with its timeout, or why it is not in use. Empty if none is configured."""
     suspension: str = ""
     """Whether a primary is suspended instead of killed when its lease expires. Empty until this node has had a primary."""
+    niceness: int | None = None
+    """Its nice value, which matters without real-time priority, or None if unknown."""
 
     @property
     def protections(self) -> dict[str, str]:

@@ -155,10 +155,13 @@ def watchdog_running(context: Context) -> Iterator[Observation]:
     remedy=ON_HOST.watchdog_privileges,
 )
 def watchdog_privileges(context: Context) -> Iterator[Observation]:
-    """Each watchdog has locked memory, real-time priority and protection from the OOM killer, and can suspend a primary."""
+    """Each watchdog has locked memory, a raised priority and, unless it is in a container, OOM protection, and can suspend a primary."""
     for document in _documents(context):
-        protections = document.watchdog.protections if document.watchdog is not None and document.watchdog.alive else {}
-        if missing := [f"{name} ({state})" for name, state in protections.items() if not state.startswith("yes")]:
+        if (watchdog := document.watchdog) is None or not watchdog.alive:
+            continue
+        if document.in_container:  # it usually cannot have these two, and a raised niceness has to do
+            watchdog = replace(watchdog, oom_protected="", real_time="" if (watchdog.niceness or 0) < 0 else watchdog.real_time)
+        if missing := [f"{name} ({state})" for name, state in watchdog.protections.items() if not state.startswith("yes")]:
             remedy = remedies(in_container=document.in_container).watchdog_privileges.format(node=document.node)
             yield failed(
                 document.node, f"the watchdog on {document.node} has no {', no '.join(missing)}", remedy=remedy, node=document.node

@@ -87,11 +87,11 @@ async def test_watchdog_advice_of_status_and_doctor_depends_on_the_agent_that_re
     assert await remedies(watchdog_running, WatchdogStatus(alive=False)) == ["Run there: systemctl start quorate-watchdog", restarts]
     assert await remedies(watchdog_privileges, WatchdogStatus(alive=True, real_time="denied")) == [
         "Run it with the shipped systemd unit (docs/safety.md#fencing)",
-        (
-            "Give the container of db-1 the ulimits memlock=-1 and rtprio=50, and the capability SYS_PTRACE. "
-            "OOM protection is not available in a container"
-        ),
+        "Give the container of db-1 the capabilities IPC_LOCK, SYS_NICE and SYS_PTRACE",
     ]
+    contained = WatchdogStatus(alive=True, memory_locked="yes", real_time="denied", oom_protected="denied", niceness=-20)
+    assert [bool(remedy) for remedy in await remedies(watchdog_privileges, contained)] == [True]
+    assert len(await remedies(watchdog_privileges, replace(contained, memory_locked="denied"))) == 2
     first_lines = [outputs._printed(outputs.render(status), 200)[0] for status in statuses(WatchdogStatus(alive=False)).values()]
     problem = "! the watchdog is not responding, so this node cannot be the primary."
     assert first_lines == [f"{problem} Run: systemctl start quorate-watchdog", f"{problem} {restarts}"]

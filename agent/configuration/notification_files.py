@@ -5,7 +5,7 @@ Messages never include a URL, because the URL alone grants access to the channel
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from importlib.util import find_spec
 from pathlib import Path
 
@@ -13,7 +13,7 @@ from actions.base import ActionError
 from actions.http_exchange import load_headers
 from agent.configuration.model import Configuration
 from agent.configuration.references.notification_references import is_webhook_url
-from agent.configuration.sections.notifications import Webhook
+from agent.configuration.sections.notifications import Channel, Webhook
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.extras import install_command
 from agent.toolkit.security.masking import remember, secrets_in_url
@@ -56,18 +56,31 @@ def read_apprise_urls(file: Path) -> list[tuple[int, str]]:
     return urls
 
 
+def _files(channel: Channel) -> Iterator[tuple[Path, Callable[[Path], object]]]:
+    """Yield each file of the channel with the function that reads it."""
+    webhook = channel.webhook or Webhook()
+    readers = ((channel.urls_file, read_apprise_urls), (webhook.url_file, read_webhook_url), (webhook.headers_file, load_headers))
+    return ((file, read) for file, read in readers if file is not None)
+
+
+def _read_error(file: Path, read: Callable[[Path], object]) -> str:
+    try:
+        read(file)
+    except (ConfigurationError, ActionError) as error:
+        return str(error)
+    return ""
+
+
+def unusable_reason(channel: Channel) -> str:
+    """Return why this host cannot even try to deliver to the channel, or an empty string."""
+    if channel.urls_file is not None and find_spec("apprise") is None:
+        return f"the Python package apprise is not installed. Run: {install_command('notify')}"
+    return next(filter(None, (_read_error(file, read) for file, read in _files(channel))), "")
+
+
 def notification_file_problems(configuration: Configuration) -> Iterator[str]:
     """Yield a message for each notification file that is unreadable, invalid or readable by other users on this host."""
     for name, channel in configuration.notifications.items():
-        webhook = channel.webhook or Webhook()
-        for file, read in (
-            (channel.urls_file, read_apprise_urls),
-            (webhook.url_file, read_webhook_url),
-            (webhook.headers_file, load_headers),
-        ):
-            try:
-                problem = None if file is None or read(file) is None else permission_warning(file)
-            except (ConfigurationError, ActionError) as error:
-                problem = str(error)
-            if problem:
+        for file, read in _files(channel):
+            if problem := _read_error(file, read) or permission_warning(file):
                 yield f"notifications.{name}: {problem}"

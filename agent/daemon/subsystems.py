@@ -86,7 +86,13 @@ class Subsystems:
         self.jobs = self._build_jobs()
         parts.drill_note = self.jobs.drill_note
         agent = RunningAgent(
-            parts, self._scheduler, configuration_path, environment, lambda: self._history.save_error, self.jobs.backup_problem
+            parts,
+            self._scheduler,
+            configuration_path,
+            environment,
+            lambda: self._history.save_error,
+            self.jobs.backup_problem,
+            self._notifications.delivery_error,
         )
         self._preconditions = PreconditionRunner(agent)
         self._reload_errors: list[str] = []
@@ -124,7 +130,7 @@ class Subsystems:
         return self._status.group(name)
 
     def _problems(self) -> tuple[str, ...]:
-        return *self._parts.state_dir.problems, *self._reload_errors, *self._routing.problems, *self._notifications.problems
+        return *self._parts.state_dir.problems, *self._reload_errors, *self._routing.problems
 
     async def start(self, fallback: Fallback | None) -> None:
         """Start all subsystems. The HTTP server starts last. `fallback` is the copy of the configuration in use, if any."""

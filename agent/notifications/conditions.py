@@ -12,12 +12,12 @@ from fnmatch import fnmatchcase
 
 from agent.decision.blocker import Blocker
 from agent.decision.event_kind import ConditionKind, EventKind
-from agent.decision.findings import Finding
+from agent.decision.findings import Finding, FindingState
 from agent.decision.severity import Severity
 from agent.notifications.notices import Notice, Stage
 from agent.policies.remediation import Verdict as Outcome
 from agent.reporting.backup_status import backup_check_name
-from agent.reporting.check_verdicts import backup_verdict, check_problems, gate_verdict, unreported_verdict
+from agent.reporting.check_verdicts import backup_verdict, channel_result, channel_verdict, check_problems, gate_verdict, unreported_verdict
 from agent.reporting.events import Event
 from agent.reporting.findings import alike, as_one
 from agent.reporting.status import GroupStatus, Level, StatusDocument, Step, Verdict
@@ -249,16 +249,13 @@ def _condition(event: ConditionKind, subject: str, resolved_text: str, verdict: 
     return replace(condition, level=verdict.level, sentence=verdict.sentence, why=verdict.why, step=verdict.step)
 
 
-def channel_condition(node: str, channel: str, problem: str) -> AlertCondition:
-    """Return the alert condition for failed deliveries from this node to a channel.
-
-    `problem` is the delivery error, or "" if delivery works.
-    """
-    message = f"{node} could not deliver its last notification to channel {channel}"
-    step = Step("To test the channel", f"quorate notify test {channel}")
-    subject = f"{channel} on {node}"
-    resolved_text = f"{node} delivers notifications to channel {channel} again"
-    return AlertCondition(ConditionKind.CHANNEL, subject, bool(problem), resolved_text, Level.FAIR, message, problem, step)
+def channel_condition(document: StatusDocument, channel: str) -> AlertCondition:
+    """Return the condition that this node cannot deliver to a channel."""
+    result = channel_result(document, channel)
+    verdict = channel_verdict(result) if result is not None and result.is_warning else None
+    resolved_text = f"{document.node} delivers notifications to channel {channel} again"
+    condition = _condition(ConditionKind.CHANNEL, f"{channel} on {document.node}", resolved_text, verdict)
+    return replace(condition, is_failing=None) if result is None or result.state == FindingState.UNKNOWN else condition
 
 
 # ------------------------------------------------------------------ one-off events

@@ -32,11 +32,9 @@ class Notifications:
         if self._notifier is not None:
             await self._notifier.reconfigure(configuration)
 
-    @property
-    def problems(self) -> tuple[str, ...]:
-        """One message for each channel to which this node could not deliver its last notification."""
-        by_channel = {} if self._notifier is None else self._notifier.problems
-        return tuple(f"the last notification to channel {name} was not delivered: {problem}" for name, problem in by_channel.items())
+    def delivery_error(self, channel: str) -> str:
+        """Return why the channel did not accept this node's last message, or "" if it did."""
+        return "" if self._notifier is None else self._notifier.delivery_error(channel)
 
     async def stop(self) -> None:
         """Stop sending notifications."""

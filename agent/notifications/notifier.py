@@ -1,12 +1,13 @@
 """Polls this node's status once a second for all channels, and sends heartbeats. It only reads, and never blocks the agent.
 
 A heartbeat is a small request at a fixed interval. Its receiver acts as a dead man's switch and alerts when quorate goes silent.
+It is withheld while no other channel works, because that is the only way left to tell a person.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Collection, Coroutine, Mapping
 from dataclasses import dataclass
 from functools import partial
 
@@ -18,6 +19,7 @@ from agent.configuration.model import Configuration
 from agent.configuration.sections.notifications import Channel
 from agent.coordination.coordinator import Snapshot
 from agent.coordination.watch import Then, watch
+from agent.decision.findings import FindingState
 from agent.monitoring.context import SubsystemContext
 from agent.notifications.conditions import alert_conditions, channel_condition, unknown_backup_conditions
 from agent.notifications.dedup import KEY_PREFIX, RateLimit, VersionedLog, parse_logs
@@ -25,6 +27,7 @@ from agent.notifications.dispatcher import ChannelDispatcher
 from agent.notifications.notices import VERSION, escape_for_chat
 from agent.notifications.outbox import Outbox
 from agent.notifications.transports import WEBHOOK_TIMEOUT_S, WebhookTransport, build_transport
+from agent.reporting.check_verdicts import channel_result
 from agent.reporting.metrics import Metrics
 from agent.reporting.status import Level, StatusDocument, Verdict
 from agent.toolkit.instant import observer_elapsed_s
@@ -92,9 +95,11 @@ class Notifier:
     def _build_sender(self, name: str, channel: Channel, link: str) -> ChannelDispatcher | HeartbeatSender:
         transport = build_transport(channel, self._context.node)
         if channel.every is not None and isinstance(transport, WebhookTransport):
-            return HeartbeatSender(name, transport, channel.every, self._metrics, self._status)
+            return HeartbeatSender(name, transport, channel.every, self._metrics, self._status, self._may_send_heartbeat)
         limit = RateLimit(channel.at_most.messages, channel.at_most.within)
-        make_outbox = partial(Outbox, name, transport, limit, self._context.clock, self._metrics, self._context.directory)
+        make_outbox = partial(
+            Outbox, name, self._context.node, transport, limit, self._context.clock, self._metrics, self._context.directory
+        )
         dispatcher = ChannelDispatcher(name, self._context.node, channel, link, self._context.clock, self._context.coordinator, make_outbox)
         dispatcher.set_sent_log(self._sent_logs.get(name, VersionedLog()))
         return dispatcher
@@ -117,19 +122,19 @@ class Notifier:
         if isinstance(running.sender, ChannelDispatcher):
             await running.sender.outbox.close()
 
-    @property
-    def problems(self) -> Mapping[str, str]:
-        """The current delivery error of each channel that has one."""
-        by_channel = {
-            name: (running.sender if isinstance(running.sender, HeartbeatSender) else running.sender.outbox).problem
-            for name, running in self._channels.items()
-        }
-        return {name: problem for name, problem in by_channel.items() if problem}
+    def delivery_error(self, channel: str) -> str:
+        """Return why the channel did not accept this node's last message, or "" if it did."""
+        if (running := self._channels.get(channel)) is None:
+            return ""
+        return (running.sender if isinstance(running.sender, HeartbeatSender) else running.sender.outbox).problem
 
     # ------------------------------------------------------------ polling
 
     def _dispatchers(self) -> list[ChannelDispatcher]:
         return [running.sender for running in self._channels.values() if isinstance(running.sender, ChannelDispatcher)]
+
+    def _may_send_heartbeat(self, status: StatusDocument) -> bool:
+        return may_send_heartbeat(status, [dispatcher.name for dispatcher in self._dispatchers()])
 
     async def _poll_loop(self) -> None:
         """Pass every event to the dispatchers, and evaluate the conditions once a second."""
@@ -149,9 +154,8 @@ class Notifier:
         status = self._status()
         known = alert_conditions(status, self._check_nodes, self._check_labels)
         conditions = (*known, *unknown_backup_conditions(status, self._groups_with_backups))
-        problems = self.problems
         reachable_nodes = self._context.results.reachable_nodes()
-        channel_conditions = {name: channel_condition(self._context.node, name, problems.get(name, "")) for name in self._channels}
+        channel_conditions = {name: channel_condition(status, name) for name in self._channels}
         polls = (
             dispatcher.poll(
                 (*conditions, *(condition for name, condition in channel_conditions.items() if name != dispatcher.name)),
@@ -194,25 +198,42 @@ class HeartbeatSender:
     """One node's heartbeat. A failed request is not retried, because the next one follows soon."""
 
     def __init__(
-        self, name: str, transport: WebhookTransport, every_s: float, metrics: Metrics, status: Callable[[], StatusDocument]
+        self,
+        name: str,
+        transport: WebhookTransport,
+        every_s: float,
+        metrics: Metrics,
+        status: Callable[[], StatusDocument],
+        may_send: Callable[[StatusDocument], bool],
     ) -> None:
         self._name = name
         self._transport = transport
         self._every_s = every_s
         self._metrics = metrics
         self._status = status
+        self._may_send = may_send
         self.problem = ""
         """Why the last heartbeat was not delivered, or "" if it was."""
 
     async def run(self) -> None:
         while True:
-            result = await self._transport.post(heartbeat_body(self._status()), min(WEBHOOK_TIMEOUT_S, self._every_s))
+            status = self._status()
+            if not self._may_send(status):
+                await asyncio.sleep(POLL_INTERVAL_S)
+                continue
+            result = await self._transport.post(heartbeat_body(status), min(WEBHOOK_TIMEOUT_S, self._every_s))
             self._metrics.notification_ended(self._name, is_sent=result.is_delivered)
             problem = "" if result.is_delivered else f"{result.label}: {result.sentence}"
             if problem and not self.problem:
                 log.warning("notification.failed", channel=self._name, reason=problem)
             self.problem = problem
             await asyncio.sleep(self._every_s)
+
+
+def may_send_heartbeat(status: StatusDocument, channels: Collection[str]) -> bool:
+    """Return whether one of the channels that report problems is known to work, or there is no such channel. Pure."""
+    results = (channel_result(status, channel) for channel in channels)
+    return not channels or any(result is not None and result.state == FindingState.PASSED for result in results)
 
 
 def heartbeat_body(status: StatusDocument) -> dict[str, object]:

@@ -14,10 +14,12 @@ from pathlib import Path
 
 import structlog
 
+from agent.decision.event_kind import ConditionKind
 from agent.notifications.dedup import RateLimit
-from agent.notifications.notices import Message, merge_messages
+from agent.notifications.notices import Message, Notice, Stage, merge_messages
 from agent.notifications.transports import DeliveryResult, Transport
 from agent.reporting.metrics import Metrics
+from agent.reporting.status import Level
 from agent.toolkit.clock import Clock
 from agent.toolkit.codec import CodecError, dumps, loads
 from agent.toolkit.files import StorageError, make_private_dir, replace_file
@@ -60,6 +62,7 @@ class Outbox:
     def __init__(
         self,
         channel: str,
+        node: str,
         transport: Transport,
         limit: RateLimit,
         clock: Clock,
@@ -69,6 +72,7 @@ class Outbox:
         on_settled: Callable[[frozenset[str]], None] = lambda _: None,
     ) -> None:
         self._channel = channel
+        self._node = node
         self._transport = transport
         self._limit = limit
         self._clock = clock
@@ -135,8 +139,18 @@ class Outbox:
         remaining = tuple(queued for queued in self._queue if queued not in expired and not self._is_taken_over(queued.message.identity))
         if expired:
             log.warning("notification.dropped", channel=self._channel, messages=len(expired), reason=self.problem)
+        if self.problem and self._queue and not remaining:
+            remaining = (QueuedMessage(self._gap_message(now), self._queue[-1].done),)
         if remaining != self._queue:
             self._set_queue(remaining)
+
+    def _gap_message(self, wall_s: float) -> Message:
+        """Return what a failing channel is sent when nothing else waits. Only a delivery can show that it works again."""
+        sentence = f"{self._node} could not deliver to this channel, so notifications may be missing"
+        subject = f"{self._channel} on {self._node}"
+        step = ("", "To see the current problems", "quorate status")
+        notice = Notice(ConditionKind.CHANNEL.value, subject, Stage.HAPPENED, Level.FAIR, sentence, wall_s, *step)
+        return Message(self._clock.nonce(), self._node, wall_s, (notice,))
 
     async def _send(self) -> float:
         """Send the next batch if the rate limit allows it. Return the time to wait before the next attempt."""

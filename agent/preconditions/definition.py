@@ -64,6 +64,8 @@ class RunningAgent:
     """Returns why the history of availability was not saved, if the last attempt failed."""
     backup_problem: Callable[[str], str | None]
     """Returns why this member could not archive a group's WAL, or None if that has not been tested."""
+    delivery_error: Callable[[str], str]
+    """Returns why a notification channel did not accept its last message, if it did not."""
 
 
 @dataclass(slots=True)

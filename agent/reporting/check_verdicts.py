@@ -1,10 +1,12 @@
-"""Summarises the checks of all nodes, and the gates, for `quorate status --check`, the web UI's banner and notifications."""
+"""Summarises all verdicts but those of groups, for `quorate status --check`, the web UI's banner and notifications."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
+from agent.decision.findings import Finding
+from agent.decision.preconditions import CHANNEL_DELIVERY
 from agent.decision.severity import SKIPPED, Severity, severity_of
 from agent.reporting.backup_status import BackupStatus
 from agent.reporting.remedies import filled, remedies
@@ -40,6 +42,7 @@ def check_verdicts(document: StatusDocument) -> tuple[Verdict, ...]:
         *filter(None, map(gate_verdict, document.gates)),
         *filter(None, map(traffic_verdict, document.traffic)),
         *filter(None, (unreported_verdict(node, in_container=document.in_container) for node in document.others)),
+        *agent_verdicts(document),
     )
     return tuple(sorted(problems, key=lambda verdict: urgency(verdict.level))) or tuple(_without_problems(document))
 
@@ -109,6 +112,24 @@ def gate_verdict(gate: GateStatus) -> Verdict | None:
         return None
     step = Step("To see what blocks it", f"quorate gate {gate.name}")
     return Verdict(Level.UNKNOWN if gate.state == "unknown" else Level.FAIR, f"gate {gate.name} is {gate.state}", gate.sentence, step)
+
+
+def agent_verdicts(document: StatusDocument) -> tuple[Verdict, ...]:
+    """Return the verdicts for findings that concern no group, but keep a person from being told. Other nodes' are known from groups."""
+    findings = (*document.preconditions, *(finding for group in document.groups for finding in group.findings))
+    channels = {(finding.node, finding.subject): finding for finding in findings if finding.name == CHANNEL_DELIVERY}
+    return tuple(channel_verdict(finding) for finding in channels.values() if finding.is_warning)
+
+
+def channel_result(document: StatusDocument, channel: str) -> Finding | None:
+    """Return this node's result for a notification channel, or None if it has not been tested."""
+    return next((result for result in document.preconditions if (result.name, result.subject) == (CHANNEL_DELIVERY, channel)), None)
+
+
+def channel_verdict(finding: Finding) -> Verdict:
+    """Return the verdict for a channel that cannot deliver."""
+    sentence, _, why = finding.sentence.partition(": ")
+    return Verdict(Level.FAIR, sentence, why, Step("To test the channel", f"quorate notify test {finding.subject}"))
 
 
 def unreported_verdict(node: OtherNode, *, in_container: bool) -> Verdict | None:

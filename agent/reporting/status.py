@@ -646,7 +646,7 @@ class StatusDocument:
     watchdog: WatchdogStatus | None = None
     """None if this node needs no watchdog."""
     state_problems: tuple[str, ...] = ()
-    """Problems with this node's state directory, with notifications, and with a configuration file that could not be reloaded.
+    """Problems with this node's state directory, and with a configuration file that could not be reloaded.
 
     With a full disk, the agent cannot act when it has to.
     """
@@ -662,7 +662,7 @@ class StatusDocument:
     """The measurements that this node's checks have now."""
     jobs: JobsStatus = field(default_factory=JobsStatus)
     check_verdicts: tuple[Verdict, ...] = ()
-    """The problems of checks and gates on all nodes, the most urgent first; without any, one verdict that counts the healthy checks."""
+    """The problems outside groups, the most urgent first; without any, one verdict that counts the healthy checks."""
     backups: tuple[BackupStatus, ...] = ()
     """One for each of this node's groups that has backups."""
     traffic: tuple[TrafficStatus, ...] = ()

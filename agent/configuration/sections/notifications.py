@@ -81,6 +81,10 @@ class Channel(Section):
     every: Duration | None = None
     """Send a heartbeat at this interval instead of events, so that a dead man's switch can detect that quorate is down."""
 
+    @property
+    def has_files(self) -> bool:
+        return self.webhook is None or self.webhook.url_file is not None or self.webhook.headers_file is not None
+
     def selects(self, labels: Mapping[str, str]) -> bool:
         """Return whether something with these labels is within the channel's `labels`."""
         return all(labels.get(name) in values for name, values in self.labels.items())

@@ -10,7 +10,7 @@ from agent.decision.findings import Source
 from agent.decision.group import Durability, FenceLayer
 from agent.decision.severity import Severity
 from agent.preconditions.definition import Context, Observation, Scope, failed, precondition
-from agent.reporting.check_verdicts import backup_verdict
+from agent.reporting.check_verdicts import agent_verdicts, backup_verdict
 from agent.reporting.findings import merged
 from agent.reporting.remedies import ON_HOST, remedies
 from agent.reporting.status import GroupStatus, Level, StatusDocument, Verdict
@@ -107,6 +107,18 @@ def notification_channel(context: Context) -> Iterator[Observation]:
     configuration = context.configuration
     if not any(channel.every is None for channel in configuration.notifications.values()) and not configuration.alerts.alertmanagers:
         yield failed("", "neither a notification channel nor an Alertmanager is configured")
+
+
+@_in_file(
+    consequence="no alert is raised when the agents or all their channels fail",
+    remedy="Add a channel with `every` (docs/notifications.md). Ignore this if Prometheus alerts with quorate's rules",
+    in_doctor=Severity.INFO,
+)
+def heartbeat_configured(context: Context) -> Iterator[Observation]:
+    """If there are notification channels, one is a [heartbeat](notifications.md#delivery-problems)."""
+    channels = context.configuration.notifications.values()
+    if channels and all(channel.every is None for channel in channels):
+        yield failed("", "no heartbeat is sent to a dead man's switch")
 
 
 def _documents(context: Context) -> list[StatusDocument]:
@@ -225,7 +237,9 @@ def health(context: Context) -> Iterator[Observation]:
     documents = _documents(context)
     verdicts = [backup_verdict(backup) for document in documents for backup in document.backups]  # only a group's nodes report them
     verdicts += (verdict for group, document in _groups(context) for verdict in _group_verdicts(group, document.node))
-    verdicts += documents[0].check_verdicts if documents else ()  # each has the checks of all nodes
+    for document in documents[:1]:  # each has the checks of all nodes
+        listed = agent_verdicts(document)
+        verdicts += (verdict for verdict in document.check_verdicts if verdict not in listed)
     for verdict in verdicts:
         if verdict is not None and verdict.level is not Level.GOOD:
             remedy = ": ".join(filter(None, (verdict.step.words, verdict.step.command))) or None

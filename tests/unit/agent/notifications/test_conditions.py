@@ -20,7 +20,7 @@ from agent.notifications.notices import Stage
 from agent.reporting.events import Event, Scalar
 from agent.reporting.status import GroupStatus, Level, OtherCheck, OtherNode, StatusDocument, WritesStatus
 from agent.reporting.verdict import with_verdict
-from tests.unit.agent.reporting.samples import WALL_S, check_status, document, gate_closed
+from tests.unit.agent.reporting.samples import WALL_S, channel_finding, check_status, document, gate_closed
 
 CHECK_NODES = {"pg-alive": frozenset({"pg1", "pg2", "pg3"})}
 
@@ -98,7 +98,7 @@ def test_gate_that_only_waits_for_its_hold_time_is_not_failing() -> None:
 
 
 def test_reminder_mentions_the_duration_only_once() -> None:
-    channel = channel_condition("pg1", "ops", "it answered 500")
+    channel = channel_condition(replace(document(), preconditions=(channel_finding("ops"),)), "ops")
     assert channel.notice(Stage.LASTS, WALL_S, 7300).line.endswith("ops (reminder, unresolved for 2 h): it answered 500")
     writes = condition_of(ConditionKind.NO_WRITES, document_with_group(accepts_writes=False))
     assert writes.notice(Stage.LASTS, WALL_S, 42).sentence.endswith("42 s (reminder)")

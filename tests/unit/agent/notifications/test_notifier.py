@@ -22,7 +22,7 @@ from agent.toolkit.errors import ConfigurationError
 from tests.servers.webhook_receiver import Receiver, receiving
 from tests.unit.agent.monitoring.test_gates import empty_history
 from tests.unit.agent.node_harness import ShiftedClock
-from tests.unit.agent.reporting.samples import check_status, document
+from tests.unit.agent.reporting.samples import channel_finding, check_status, document
 
 CONFIG_TEMPLATE = """\
 coordination: {{local: {{path: /c}}}}
@@ -95,7 +95,7 @@ async def test_reconfiguration_applies_new_events_without_repeating_sent_notific
     assert [notice["event"] for notice in receiver.notices()] == ["check.changed", "watchdog.lost"]
     assert receiver.notices()[1]["sentence"] == "pg1: the watchdog is gone"
     await harness.notifier.reconfigure(parse(CONFIG_TEMPLATE.partition("notifications:")[0].replace("{{", "{").replace("}}", "}"), "f", {}))
-    assert harness.notifier.problems == {}
+    assert harness.notifier.delivery_error("ops") == ""
 
 
 @pytest.mark.parametrize(
@@ -111,15 +111,11 @@ async def test_problem_is_closed_on_a_channel_that_no_longer_has_its_check(harne
 
 
 async def test_failing_channel_is_reported_through_the_other_channels(harness: NotifierHarness, receiver: Receiver) -> None:
-    async with receiving() as broken:
-        broken.status = 500
-        more = f'  sms: {{webhook: {{url: "{broken.url}"}}, after: 1ms}}'
-        await harness.notifier.reconfigure(make_config(receiver, "notification.failed", more))
-        await harness.clock.advance_until(receiver.notices)
-        (notice,) = receiver.notices()
-        assert notice["subject"] == "sms on pg1"
-        assert notice["command"] == "quorate notify test sms"
-        assert list(harness.notifier.problems) == ["sms"]
+    harness.status_source.status = replace(harness.status_source.status, preconditions=(channel_finding("sms"),))
+    more = f'  sms: {{webhook: {{url: "{receiver.url}"}}, after: 1ms, events: [notification.failed]}}'
+    await harness.notifier.reconfigure(make_config(receiver, "notification.failed", more))
+    await harness.clock.advance_until(receiver.notices)
+    assert [(notice["subject"], notice["command"]) for notice in receiver.notices()] == [("sms on pg1", "quorate notify test sms")]
 
 
 async def test_notifier_restarts_after_an_unexpected_exception(harness: NotifierHarness, receiver: Receiver) -> None:

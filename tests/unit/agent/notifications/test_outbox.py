@@ -45,7 +45,7 @@ async def running_outbox(
 ) -> AsyncIterator[Outbox]:
     """Yield a running outbox that delivers to `receiver`."""
     transport = WebhookTransport(Webhook(url=SecretStr(receiver.url)), "pg1")
-    outbox = Outbox("ops", transport, limit, clock, Metrics(), directory, is_taken_over)
+    outbox = Outbox("ops", "pg1", transport, limit, clock, Metrics(), directory, is_taken_over)
     task = asyncio.create_task(outbox.run())
     try:
         yield outbox
@@ -90,6 +90,29 @@ async def test_expired_messages_and_those_taken_over_by_another_node_are_dropped
     assert subjects(receiver) == [["mine"]]
 
 
+@pytest.mark.parametrize("is_taken_over", [False, True], ids=["expired", "taken over"])
+async def test_repaired_channel_is_seen_to_work_although_its_messages_are_gone(
+    tmp_path: Path, receiver: Receiver, monkeypatch: pytest.MonkeyPatch, is_taken_over: bool
+) -> None:
+    monkeypatch.setattr("agent.notifications.outbox.FIRST_RETRY_DELAY_S", 0.05)
+    clock = ShiftedClock()
+    receiver.status = 404
+    taken: set[str] = set()
+    async with running_outbox(tmp_path, clock, receiver, is_taken_over=taken.__contains__) as outbox:
+        outbox.put(message(clock, "one"))
+        await eventually_async(lambda: outbox.problem)
+        if is_taken_over:
+            taken.add("one")
+        else:
+            clock.shift_s = MAX_AGE_S + 1
+        await eventually_async(lambda: receiver.bodies[-1]["notices"][0]["subject"] == "ops on pg1")
+        receiver.status = 200
+        await eventually_async(lambda: not outbox.problem)
+    assert [(notice["event"], notice["sentence"]) for notice in receiver.notices()] == [
+        ("notification.failed", "pg1 could not deliver to this channel, so notifications may be missing")
+    ]
+
+
 async def test_messages_over_the_rate_limit_are_merged_but_an_outage_is_still_sent(tmp_path: Path, receiver: Receiver) -> None:
     clock = ShiftedClock()
     async with running_outbox(tmp_path, clock, receiver, RateLimit(4, 3600.0)) as outbox:
@@ -132,7 +155,7 @@ async def test_retry_skips_the_addresses_that_already_have_the_message(tmp_path:
     transport = TwoAddressTransport()
     metrics = Metrics()
     settled: list[frozenset[str]] = []
-    outbox = Outbox("ops", transport, HIGH_LIMIT, clock, metrics, tmp_path, on_settled=settled.append)
+    outbox = Outbox("ops", "pg1", transport, HIGH_LIMIT, clock, metrics, tmp_path, on_settled=settled.append)
     task = asyncio.create_task(outbox.run())
     outbox.put(message(clock, "one"))
     await eventually_async(lambda: transport.attempts)

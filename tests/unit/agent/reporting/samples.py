@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from agent.daemon.status_service import complete_status
+from agent.decision.findings import Finding
 from agent.decision.group import Candidacy, Durability, FenceLayer, GroupSpec, OnCrash
 from agent.decision.lease import HeldLease, LeaseRecord, LeaseState, ObservedLease, Position, Terms
 from agent.decision.transaction import Entry
@@ -185,3 +186,8 @@ def document() -> StatusDocument:
         gates=(gate_closed(),),
         ha=ha(),
     )
+
+
+def channel_finding(channel: str, state: str = "failed") -> Finding:
+    sentence = f"pg1 cannot deliver notifications to channel {channel}: it answered 500"
+    return Finding("channel_delivery", "pg1", state, "warning", subject=channel, sentence=sentence)

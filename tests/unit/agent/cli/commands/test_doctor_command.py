@@ -75,13 +75,17 @@ def test_each_risk_in_the_file_is_found_and_can_be_accepted(quorate: Run, tmp_pa
     assert topics(quorate, file, "--offline", *(f"--ignore={topic}" for topic in expected[1])) == (0, [])
 
 
-def test_client_is_advised_without_failing_a_setup_that_an_earlier_release_called_ready(quorate: Run, tmp_path: Path) -> None:
+def test_client_and_heartbeat_are_advised_without_failing_a_setup_that_an_earlier_release_called_ready(
+    quorate: Run, tmp_path: Path
+) -> None:
     file = tmp_path / "quorate.yaml"
     file.write_text(READY.replace("    client: {dsn: host=192.0.2.100}\n", ""))
     assert topics(quorate, file, "--offline") == (0, [])
-    (note,) = json.loads(quorate("doctor", "--config", file, "--offline", "--output", "json").out)["notes"]
-    assert (note["name"], note["state"]) == ("client_configured", "failed")
-    assert note["remedy"] in quorate("doctor", "--config", file, "--offline").out
+    notes = json.loads(quorate("doctor", "--config", file, "--offline", "--output", "json").out)["notes"]
+    assert [(note["name"], note["state"]) for note in notes] == [("client_configured", "failed"), ("heartbeat_configured", "failed")]
+    assert notes[0]["remedy"] in quorate("doctor", "--config", file, "--offline").out
+    file.write_text(READY.replace("{team:", '{pulse: {every: 1m, webhook: {url: "https://watch.example.test/"}}, team:'))
+    assert json.loads(quorate("doctor", "--config", file, "--offline", "--output", "json").out)["notes"] == []
 
 
 def compose_stack(directory: Path, **stored: object) -> Path:

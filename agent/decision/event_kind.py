@@ -57,6 +57,8 @@ class EventKind(StrEnum):
     REMEDIATION_CALLED = "remediation.called"
     REMEDIATION_ASKS = "remediation.asks"
     """A remediation needs an operator's approval."""
+    REMEDIATION_HELD = "remediation.held"
+    """A remediation waits because alerts fire for too many nodes."""
     REMEDIATION_APPROVED = "remediation.approved"
     REMEDIATION_STEP = "remediation.step"
     REMEDIATION_ENDED = "remediation.ended"

@@ -266,7 +266,8 @@ def event_notice(event: Event, node: str) -> Notice | None:
     if event.kind in STATE_EVENTS or event.fields.get("outcome") == Outcome.OVER.value:
         return None
     subject = event.group or str(event.fields.get("remediation") or node)
-    level = Level.BAD if event.fields.get("outcome") == Outcome.GIVE_UP.value else Level.FAIR
+    needs_operator = event.kind is EventKind.REMEDIATION_HELD or event.fields.get("outcome") == Outcome.GIVE_UP.value
+    level = Level.BAD if needs_operator else Level.FAIR
     notice = Notice(event.kind.value, subject, Stage.HAPPENED, level, event.sentence, event.wall_s)
     if event.kind is EventKind.REMEDIATION_ASKS:
         return replace(notice, level=Level.BAD, todo="To approve", command=f"quorate remediation approve {event.fields.get('run')}")

@@ -20,6 +20,8 @@ TARGET_NODE = 0
 MAX_DOUBLINGS = 6
 RESEND_S = 180.0
 """A restarted Alertmanager has no alerts until Prometheus sends them again, which by default takes up to two minutes."""
+ALERT_GONE = "the alert is gone, but no check confirms a repair"
+"""How a run without `confirm` ends. A restart can end an alert without repairing anything."""
 
 
 class Mode(StrEnum):
@@ -249,12 +251,20 @@ def _silence(case: RemediationInput) -> str:
     return "waiting while the alert is silenced or inhibited" if case.evidence.is_suppressed else ""
 
 
+def spread_reason(case: RemediationInput) -> str:
+    """Return why a run is held back if the alerts name too many nodes, or ""."""
+    nodes = case.evidence.alerting_nodes
+    return f"alerts are firing for {nodes} nodes, so the fault is not that of a single host" if nodes > case.limits.max_nodes else ""
+
+
 def delay_reason(case: RemediationInput) -> str:
     """Return what holds back a run on purpose while its alert fires, or "". The run does not expire meanwhile."""
     if not case.evidence.is_active:
         return ""
     if silence := _silence(case):
         return silence
+    if spread := spread_reason(case):
+        return spread
     if case.evidence.paused_by:
         return f"remediations are paused by {case.evidence.paused_by}"
     if _is_first_step(case) and case.cooldown_remaining_s > 0:
@@ -285,7 +295,8 @@ def _obstacle(case: RemediationInput) -> str:
 
 ROWS: tuple[Row, ...] = (
     Row(Verdict.OVER, lambda c: _is_first_step(c) and c.has_resolved, lambda _: "the alert has resolved"),
-    Row(Verdict.HELPED, lambda c: c.has_resolved and (c.has_recovered or not c.spec.confirm), lambda _: "the alert has resolved"),
+    Row(Verdict.HELPED, lambda c: c.has_resolved and c.has_recovered, lambda _: "the alert has resolved"),
+    Row(Verdict.HELPED, lambda c: c.has_resolved and not c.spec.confirm, lambda _: ALERT_GONE),
     Row(Verdict.WAIT, _is_settling, lambda _: "waiting for the last step to take effect"),
     Row(Verdict.HELPED, lambda c: not _is_first_step(c) and c.has_recovered, lambda c: f"{next(iter(c.spec.confirm))} is healthy again"),
     Row(Verdict.WAIT, lambda c: bool(c.evidence.is_active and _silence(c)), _silence),
@@ -295,11 +306,6 @@ ROWS: tuple[Row, ...] = (
         lambda _: "the alert is gone; waiting to see whether Alertmanager has only restarted",
     ),
     Row(Verdict.GIVE_UP, lambda c: c.run.next_step not in range(c.spec.steps), lambda _: "no step fixed the problem"),
-    Row(
-        Verdict.GIVE_UP,
-        lambda c: c.evidence.alerting_nodes > c.limits.max_nodes,
-        lambda c: f"alerts are firing for {c.evidence.alerting_nodes} nodes, so the fault is not that of a single host",
-    ),
     Row(
         Verdict.GIVE_UP,
         lambda c: _is_first_step(c) and not c.has_recovered and len(c.recent_runs(c.spec.budget, only_this=True)) >= c.spec.budget.runs,

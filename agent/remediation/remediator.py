@@ -51,6 +51,7 @@ from agent.policies.remediation import (
     Verdict,
     delay_reason,
     evaluate,
+    spread_reason,
 )
 from agent.policies.step_assignment import StepAssignment, assign_step
 from agent.remediation.intake import match_alerts_cooperatively
@@ -103,6 +104,8 @@ class Remediator:
         self._delayed_at: dict[str, Instant] = {}
         self._alert_missing_since: dict[str, Instant] = {}
         """Both by the identity of a run, as in `Run`."""
+        self._held: set[str] = set()
+        """The runs that this node has reported as held."""
         self._reviewed: dict[RunKey, str] = {}
         """The dry runs whose alerts had stopped firing when the mode changed."""
         self._steps: dict[RunKey, asyncio.Task[None]] = {}
@@ -166,6 +169,7 @@ class Remediator:
         self.first_seen = {key: self.first_seen.get(key, now) for key in keys}
         self._delayed_at = {key: instant for key, instant in self._delayed_at.items() if key in keys}
         self._alert_missing_since = {key: instant for key, instant in self._alert_missing_since.items() if key in keys}
+        self._held &= keys
 
     def _is_recent(self, identity: str) -> bool:
         """Return whether the run took its first step less than `valid_for` ago."""
@@ -372,6 +376,10 @@ class Remediator:
             run = replace(run, approved_by="", is_asking=False, sentence="")
         if run != stored.run:
             await self._write(run_key, run, stored.index)
+        if reason == spread_reason(case) and run.identity not in self._held:
+            self._held.add(run.identity)
+            sentence = f"remediation {run_key[0]} for {run_key[1]} (alert {run.alert}) is held back: {reason}"
+            self._record_event(EventKind.REMEDIATION_HELD, run_key, sentence, run)
 
     async def _skip_step(self, run_key: RunKey, stored: IndexedRun, reason: str) -> None:
         run = stored.run

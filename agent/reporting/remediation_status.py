@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from agent.coordination.remediation_runs import IndexedRun, StoredPause, StoredRun
-from agent.policies.remediation import Verdict
+from agent.policies.remediation import ALERT_GONE, Verdict
 from agent.reporting.status import RemediationsStatus, RemediationStatus
 
 END_STATES: Mapping[Verdict, str] = {
@@ -38,4 +38,5 @@ def _status(name: str, node: str, run: StoredRun) -> RemediationStatus:
     else:
         state = "asks" if run.is_asking else "open"
     sentence = "; ".join(filter(None, (run.sentence, run.waiting_for)))
-    return RemediationStatus(run.identity, name, node, run.alert, state, sentence, run.arrived_wall_s, run.next_step, run.approved_by)
+    progress = (run.arrived_wall_s, run.next_step, run.approved_by)
+    return RemediationStatus(run.identity, name, node, run.alert, state, sentence, *progress, is_unconfirmed=run.sentence == ALERT_GONE)

@@ -618,11 +618,14 @@ class RemediationStatus:
     steps_taken: int = 0
     """The number of steps so far, including skipped ones."""
     approved_by: str = ""
+    is_unconfirmed: bool = False
+    """The state is `helped` only because the alert is gone."""
 
-
-def state_label(state: str) -> str:
-    """Return the display text for `RemediationStatus.state`."""
-    return {"open": "pending", "asks": "approval needed", "helped": "fixed"}.get(state, state)
+    @property
+    def label(self) -> str:
+        """The display text for `state`."""
+        labels = {"open": "pending", "asks": "approval needed", "helped": "ended" if self.is_unconfirmed else "fixed"}
+        return labels.get(self.state, self.state)
 
 
 @dataclass(frozen=True, slots=True)

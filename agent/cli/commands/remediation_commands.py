@@ -18,7 +18,7 @@ from agent.configuration.group_spec import nodes_by_coordinator
 from agent.configuration.model import Configuration
 from agent.configuration.references.remediation_references import action_of, node_aliases, remediation_specs
 from agent.policies.alert_message import MAX_BYTES, TRUNCATED, AlertMessage, BadMessage, parse_message
-from agent.reporting.status import RemediationStatus, StatusDocument, state_label
+from agent.reporting.status import RemediationStatus, StatusDocument
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import UsageError
 from agent.toolkit.security.masking import mask
@@ -65,7 +65,7 @@ def format_run(run: RemediationStatus, wall_s: float) -> str:
     approval_hint = f". To approve: quorate remediation approve {run.identity}" if run.state == "asks" else ""
     reason = f": {run.sentence}" if run.sentence else ""
     alert = f"alert {run.alert}, {format_elapsed(wall_s - run.arrived_wall_s)} ago"
-    return f"{run.identity}  {run.remediation} on {run.node} ({alert}), {state_label(run.state)}{reason}{approval_hint}"
+    return f"{run.identity}  {run.remediation} on {run.node} ({alert}), {run.label}{reason}{approval_hint}"
 
 
 @client_command(app, prints=False)

@@ -36,7 +36,6 @@ from agent.reporting.status import (
     StatusDocument,
     SyncWaitStatus,
     WatchdogStatus,
-    state_label,
 )
 from agent.reporting.verdict import error_line
 from agent.toolkit.text import size_text
@@ -481,10 +480,7 @@ def _remediations(status: RemediationsStatus | None, wall_s: float) -> Iterable[
         approval_hint = f". To approve: quorate remediation approve {run.identity}" if run.state == "asks" else ""
         elapsed = format_elapsed(max(0.0, wall_s - run.arrived_wall_s))
         yield Text(
-            (
-                f"! {run.remediation} on {run.node} (alert {run.alert}, {elapsed} ago): "
-                f"{run.sentence or state_label(run.state)}{approval_hint}"
-            ),
+            (f"! {run.remediation} on {run.node} (alert {run.alert}, {elapsed} ago): {run.sentence or run.label}{approval_hint}"),
             "yellow",
         )
 

@@ -19,7 +19,7 @@ from agent.toolkit.security.tls_options import TlsOptions
 
 DEFAULT_EVENTS = (
     *("group.*", "leader.changed", "check.changed", "gate.changed", "traffic.outage", "traffic.at_risk"),
-    *("remediation.asks", "remediation.ended", "job.failed", "notification.failed"),
+    *("remediation.asks", "remediation.held", "remediation.ended", "job.failed", "notification.failed"),
 )
 
 

@@ -282,6 +282,18 @@ async def test_run_outlasts_a_silence_and_a_restart_of_alertmanager(tmp_path: Pa
         assert (run.identity, run.end, deployment.steps) == (opened.identity, Verdict.HELPED, ["one", "two"])
 
 
+async def test_run_that_was_held_for_several_hosts_starts_when_one_is_left(tmp_path: Path) -> None:
+    async with running_deployment(tmp_path, fires=False, node="{instance}") as deployment:
+        ours, other = ({"alertname": "JobDown", "instance": node} for node in ("n2", "n3"))
+        deployment.alertmanager.request("/api/v2/alerts", [{"labels": ours}, {"labels": other}])
+        await eventually_async(lambda: all("remediation.held" in deployment.log_of(node) for node in ("n2", "n3")))
+        await deployment.waits_for("firing for 2 nodes")
+        assert (deployment.steps, await deployment.finished_run()) == ([], None)
+        deployment.alertmanager.post_alert(other, is_resolved=True)
+        await eventually_async(lambda: deployment.steps == ["one", "two"])
+        assert (deployment.log_of("n2").count("remediation.held"), deployment.log_of("n3").count("remediation.step")) == (1, 0)
+
+
 async def test_relapse_needs_no_webhook_and_a_late_webhook_does_not_replace_the_fix(tmp_path: Path) -> None:
     step = {"command": {"run": ["/bin/sh", "-c", f"echo fix >> {tmp_path}/steps; touch {tmp_path}/healthy"]}}
     async with running_deployment(tmp_path, steps=[step], cooldown="30s") as deployment:

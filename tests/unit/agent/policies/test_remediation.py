@@ -6,6 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from agent.cli.commands.remediation_commands import format_run
+from agent.coordination.remediation_runs import IndexedRun, StoredRun
 from agent.policies.remediation import (
     TARGET_NODE,
     Budget,
@@ -19,6 +21,7 @@ from agent.policies.remediation import (
     Verdict,
     evaluate,
 )
+from agent.reporting.remediation_status import remediation_statuses
 from agent.toolkit.instant import NANOSECONDS, Instant
 
 NOW = Instant(10**6 * NANOSECONDS, 10**6 * NANOSECONDS)
@@ -60,6 +63,7 @@ def test_remediation_starts_when_every_condition_is_met() -> None:
                 ({"is_suppressed": True}, "silenced"),
                 ({"silenced": frozenset({"shop"})}, "silence"),
                 ({"paused_by": "anna"}, "anna"),
+                ({"alerting_nodes": 2}, "2 nodes"),
                 ({"past_runs": (past_run(100),)}, "cooldown"),
             )
         ),
@@ -71,7 +75,6 @@ def test_remediation_starts_when_every_condition_is_met() -> None:
         (with_evidence(healthy=frozenset()), Verdict.WAIT, "spare is not healthy"),
         (with_evidence(busy_reason="main is paused"), Verdict.WAIT, "main is paused"),
         (with_evidence(running_steps=1), Verdict.WAIT, "another run"),
-        (with_evidence(alerting_nodes=2), Verdict.GIVE_UP, "2 nodes"),
         (with_evidence(past_runs=(past_run(100),)), Verdict.WAIT, "14 min"),
         (with_evidence(past_runs=(past_run(1000),)), Verdict.BEGIN, ""),
         (with_evidence(past_runs=(past_run(1000, helped=False),)), Verdict.WAIT, "14 min"),
@@ -113,6 +116,14 @@ def test_step_has_helped_if_the_check_is_healthy_again() -> None:
         Verdict.GIVE_UP,
         "the last step was not seen to fix the problem; too few nodes confirm that shop is unhealthy",
     )
+
+
+def test_without_confirming_checks_a_run_claims_only_that_the_alert_is_gone() -> None:
+    run = replace(RUN, next_step=1, step_ended_at=NOW.after(-200), alert_missing_since=NOW.after(-181))
+    verdict, sentence = evaluate(replace(with_evidence(is_active=False), spec=replace(SPEC, confirm={}), run=run))
+    (status,) = remediation_statuses({("shop", "edge1"): IndexedRun(StoredRun("r1", "Down", 0.0, end=verdict, sentence=sentence), 1)})
+    assert status.state == "helped"
+    assert format_run(status, 5.0) == "r1  shop on edge1 (alert Down, 5 s ago), ended: the alert is gone, but no check confirms a repair"
 
 
 def test_approved_remediation_starts() -> None:

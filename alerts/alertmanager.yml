@@ -17,6 +17,10 @@ inhibit_rules:
   - source_matchers: [alertname = QuorateSiteLost]       # so does a lost site, whose alert names the command to run
     target_matchers: [alertname =~ "Quorate.+", alertname != QuorateSiteLost]
     equal: [group]
+  - source_matchers: [alertname = QuorateGroupSilent]    # the loss of all agents pages once
+    target_matchers: [alertname = QuorateNoAgents]
+  - source_matchers: [alertname = QuorateNoAgents]
+    target_matchers: [alertname = QuorateChecksNotRun]
   - source_matchers: [alertname = QuorateAllCloudspacesDown]
     target_matchers: [alertname =~ "QuorateCloudspace.+|QuorateGateClosed"]
   - source_matchers: [alertname = QuorateAllCloudspacesDown]

@@ -18,13 +18,13 @@ groups:
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratenowrites
       - alert: QuorateGroupSilent
         expr: >-
-          count by (group) (last_over_time(quorate_group_writable[1d]) and on (instance) up{job="quorate"} == 0)
+          count by (group) (last_over_time(quorate_group_writable[1d]) unless on (instance) up{job="quorate"} == 1)
           unless count by (group) (quorate_group_writable or quorate_site_lost == 1)
         for: 15s
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.group }}: all agents are unreachable"
-          description: "All agents that reported this group are down, and probably their hosts too. It is unknown whether the group accepts writes."
+          description: "All agents that reported this group are down or no longer scraped. It is unknown whether the group accepts writes."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quorategroupsilent
       - alert: QuorateTwoLeaders
         expr: sum by (group) (quorate_group_is_leader) > 1
@@ -376,8 +376,32 @@ groups:
             or ignoring (severity) label_replace(group without () (quorate_check_status{state!="healthy"}), "severity", "warning", "", "")
           )
           unless on (job, instance, check) quorate_check_silenced
+      # When each critical check was last scraped. The series outlives its agent: for as long as the target is down, or for a day if it is gone.
+      - record: quorate:critical_check_seen:timestamp
+        expr: |
+          timestamp(quorate_check_info{severity="critical"}) unless on (job, instance, check) quorate_check_silenced
+          or (
+            (quorate:critical_check_seen:timestamp > time() - 86400 or quorate:critical_check_seen:timestamp and on (job, instance) up)
+            unless on (job, instance) (up == 1 or quorate_check_info)
+          )
+      # The critical checks of lost agents, except those that other agents have taken over from a target that is gone.
+      - record: quorate:critical_check_lost:timestamp
+        expr: |
+          quorate:critical_check_seen:timestamp and on (job, instance) up == 0
+          or quorate:critical_check_seen:timestamp unless on (job, check) quorate_check_info
+      - alert: QuorateChecksNotRun
+        expr: count by (job, instance) (quorate:critical_check_lost:timestamp unless on (job, check) quorate_check_info)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} is unreachable, and no agent runs {{ $value }} of its critical checks"
+          description: "The agent is down or no longer scraped, so a failure of what these checks test would go unnoticed."
+          runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratechecksnotrun
+      # The second line keeps a critical alert firing when its agent is lost.
       - alert: QuorateCheckUnhealthy
-        expr: quorate:check_severity:info{state="unhealthy"} and ignoring (severity) quorate_check_status == 1
+        expr: |
+          quorate:check_severity:info{state="unhealthy"} and ignoring (severity) quorate_check_status == 1
+          or max without (alertname, alertstate) (ALERTS{alertname="QuorateCheckUnhealthy", alertstate="firing"}) and on (job, instance, check) quorate:critical_check_lost:timestamp
         for: 1m
         annotations:
           # The cause is not a label, because a change of cause would then restart the alert.
@@ -385,6 +409,7 @@ groups:
             {{ $labels.check }} on {{ $labels.instance }} is {{ $labels.state }}
             {{- $causes := printf "group by (cause) (quorate_check_cause{job=%q, instance=%q, check=%q})" $labels.job $labels.instance $labels.check }}
             {{- range $i, $_ := query $causes | sortByLabel "cause" }}{{ if $i }},{{ else }}:{{ end }} {{ reReplaceAll "_" " " .Labels.cause }}{{ end }}
+            {{- if printf "quorate:critical_check_lost:timestamp{job=%q, instance=%q, check=%q}" $labels.job $labels.instance $labels.check | query }} (last known state; its agent is unreachable){{ end }}
           description: "The check has failed several times in a row. Run `quorate check` on the node for details."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratecheckunhealthy
       - alert: QuorateCheckDegraded
@@ -414,6 +439,7 @@ groups:
           unless on (job, instance, check) last_over_time(quorate_check_cause{cause="required_check_unhealthy"}[2m])
           unless on (job, instance, check) last_over_time(quorate_check_silenced[2m])
           unless on (job, instance, check) last_over_time(ALERTS{alertname=~"QuorateCheck(Unhealthy|Degraded|Unknown)", alertstate="firing"}[2m])
+          or max without (alertname, alertstate) (ALERTS{alertname="QuorateCheckUnstable", alertstate="firing", severity="critical"}) and on (job, instance, check) quorate:critical_check_lost:timestamp
         for: 3m
         annotations:
           summary: >-
@@ -645,6 +671,14 @@ groups:
 
   - name: quorate-agents
     rules:
+      - alert: QuorateNoAgents
+        expr: absent(up{job="quorate"} == 1) and absent(quorate_build_info)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Prometheus scrapes no quorate agent"
+          description: "All agents are down or have left service discovery, so no other alert of quorate can begin."
+          runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratenoagents
       - alert: QuorateAgentDown
         expr: up{job="quorate"} == 0
         for: 30s

@@ -4,6 +4,7 @@ tests:
   - name: each problem of the backups has one alert, and a short repair has none
     interval: 1m
     input_series:
+      - {series: 'up{job="quorate", instance="other"}', values: "1x200"}
       - {series: 'quorate_backup_overdue{group="old", repo="1", instance="pg1"}', values: "0x20"}
       - {series: 'quorate_backup_overdue{group="old", repo="2", instance="pg1"}', values: "1x20"}
       - {series: 'quorate_backup_status{group="old", state="healthy", instance="pg1"}', values: "0x20"}

@@ -5,6 +5,7 @@ tests:
   - name: each lasting state has one alert, at the check's severity
     interval: 15s
     input_series:
+      - {series: 'up{job="quorate", instance="other"}', values: "1x200"}
       - {series: 'quorate_check_status{check="unhealthy-critical", instance="pg1", state="unhealthy"}', values: "1x40"}
       - {series: 'quorate_check_info{check="unhealthy-critical", instance="pg1", severity="critical"}', values: "1x40"}
       - {series: 'quorate_check_status{check="unhealthy-critical", instance="pg1", state="healthy"}', values: "0x40"}
@@ -86,6 +87,7 @@ tests:
   - name: a check that alternates between states has an alert, and one that recovers has none
     interval: 30s
     input_series:
+      - {series: 'up{job="quorate", instance="other"}', values: "1x200"}
       - {series: 'quorate_check_status{check="full", instance="pg1", state="unhealthy"}', values: "1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0"}
       - {series: 'quorate_check_status{check="full", instance="pg1", state="degraded"}', values: "0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1"}
       - {series: 'quorate_check_status{check="full", instance="pg1", state="healthy"}', values: "0x40"}
@@ -124,6 +126,7 @@ tests:
   - name: replication lag is compared with the group's max_lag, or with 64 MiB
     interval: 15s
     input_series:
+      - {series: 'up{job="quorate", instance="other"}', values: "1x200"}
       - {series: 'quorate_group_max_lag_bytes{group="strict", instance="pg1"}', values: "1048576x20"}
       - {series: 'quorate_group_max_lag_bytes{group="strict", instance="pg2"}', values: "1048576x20"}
       - {series: 'quorate_group_max_lag_bytes{group="lenient", instance="pg1"}', values: "1073741824x20"}
@@ -142,6 +145,7 @@ tests:
   - name: restarts, repeated deadlocks and rejected connections
     interval: 1m
     input_series:
+      - {series: 'up{job="quorate", instance="other"}', values: "1x200"}
       - {series: 'quorate_postgres_start_timestamp_seconds{check="restarted"}', values: "0x8 500x5"}
       - {series: 'quorate_postgres_start_timestamp_seconds{check="db"}', values: "0x15"}
       - {series: 'quorate_redis_uptime_seconds{check="cache"}', values: "900+60x8 10+60x5"}
@@ -161,6 +165,7 @@ tests:
   - name: a silenced check has no alert until its silence ends, and then its alert has the check's labels
     interval: 15s
     input_series:
+      - {series: 'up{job="quorate", instance="other"}', values: "1x200"}
       - {series: 'quorate_check_status{check="db", instance="pg1", team="shop", state="unhealthy"}', values: "1x80"}
       - {series: 'quorate_check_status{check="db", instance="pg1", team="shop", state="healthy"}', values: "0x80"}
       - {series: 'quorate_check_status{check="db", instance="pg1", team="shop", state="degraded"}', values: "0x80"}

@@ -45,6 +45,7 @@ tests:
   - name: nobody takes writes
     interval: 5s
     input_series:
+      - {series: 'up{job="quorate", instance="other"}', values: "1x200"}
       - {series: 'quorate_group_writable{group="pg-main", instance="pg1"}', values: "1x12 0x60"}
       - {series: 'quorate_group_writable{group="pg-main", instance="pg2"}', values: "1x12 0x60"}
       - {series: 'quorate_config_last_reload_successful{instance="pg1"}', values: "0x60"}
@@ -85,6 +86,7 @@ tests:
   - name: a replay backlog
     interval: 15s
     input_series:
+      - {series: 'up{job="quorate", instance="other"}', values: "1x200"}
       - {series: 'quorate_replay_lag_bytes{group="pg-main", member="pg2", instance="pg1"}', values: "100000000x20"}
       - {series: 'quorate_replay_lag_bytes{group="pg-main", member="pg3", instance="pg1"}', values: "100000000x4 0x16"}
     promql_expr_test:
@@ -96,6 +98,7 @@ tests:
   - name: a channel that takes nothing, and one that misses a message
     interval: 1m
     input_series:
+      - {series: 'up{job="quorate", instance="other"}', values: "1x200"}
       - {series: 'quorate_notifications_failed_total{channel="ops", instance="pg1"}', values: "0 1 2 3 4+0x20"}
       - {series: 'quorate_notifications_sent_total{channel="ops", instance="pg1"}', values: "3x30"}
       - {series: 'quorate_notifications_failed_total{channel="mail", instance="pg1"}', values: "0 1 1x30"}
@@ -144,6 +147,7 @@ tests:
   - name: situations
     interval: 15s
     input_series:
+      - {series: 'up{job="quorate", instance="other"}', values: "1x200"}
       - {series: 'quorate_group_situation{group="pg-main", instance="pg1", situation="went_back"}', values: "1x20"}
       - {series: 'quorate_group_situation{group="pg-main", instance="pg2", situation="stray_primary"}', values: "1x20"}
       - {series: 'quorate_group_situation{group="pg-main", instance="pg3", situation="rejoining"}', values: "1x20"}
@@ -179,6 +183,7 @@ tests:
   - name: failsafe
     interval: 15s
     input_series:
+      - {series: 'up{job="quorate", instance="other"}', values: "1x200"}
       - {series: 'quorate_failsafe_active{group="pg-main", instance="pg1"}', values: "1x20"}
       - {series: 'quorate_failsafe_active{group="pg-main", instance="pg2"}', values: "0x20"}
       - {series: 'quorate_failsafe_active{group="election", instance="pg1"}', values: "0 1 0x20"}
@@ -191,6 +196,7 @@ tests:
   - name: commits wait
     interval: 15s
     input_series:
+      - {series: 'up{job="quorate", instance="other"}', values: "1x200"}
       - {series: 'quorate_sync_wait_seconds{group="pg-main", instance="pg1"}', values: "0 0 2 17 32"}
       - {series: 'quorate_sync_wait_seconds{group="election", instance="pg1"}', values: "0 0 2 0 2"}
     promql_expr_test:
@@ -202,6 +208,7 @@ tests:
   - name: routes
     interval: 15s
     input_series:
+      - {series: 'up{job="quorate", instance="other"}', values: "1x200"}
       - {series: 'quorate_group_is_leader{group="pg-main", instance="pg1"}', values: "1x60"}
       - {series: 'quorate_route_present{group="pg-main", instance="pg1", route="vip a"}', values: "1x60"}
       - {series: 'quorate_route_present{group="pg-main", instance="pg2", route="vip a"}', values: "1x60"}
@@ -218,6 +225,7 @@ tests:
   - name: signposts
     interval: 15s
     input_series:
+      - {series: 'up{job="quorate", instance="other"}', values: "1x200"}
       - {series: 'quorate_group_is_leader{group="pg-main", instance="pg1"}', values: "1x60"}
       - {series: 'quorate_signpost_points_here{group="pg-main", instance="pg1", signpost="dns a"}', values: "1x60"}
       - {series: 'quorate_signpost_points_here{group="pg-main", instance="pg1", signpost="dns b"}', values: "0x60"}
@@ -235,6 +243,7 @@ tests:
   - name: members and checks
     interval: 15s
     input_series:
+      - {series: 'up{job="quorate", instance="other"}', values: "1x200"}
       - {series: 'quorate_group_member_healthy{group="pg-main", instance="pg1", member="pg2"}', values: "0x200"}
       - {series: 'quorate_group_member_healthy{group="pg-main", instance="pg1", member="pg3"}', values: "0x200"}
       - {series: 'quorate_group_member_healthy{group="pg-main", instance="pg3", member="pg3"}', values: "1x200"}
@@ -260,6 +269,7 @@ tests:
   - name: gates
     interval: 15s
     input_series:
+      - {series: 'up{job="quorate", instance="other"}', values: "1x200"}
       - {series: 'quorate_gate_open{gate="ha", instance="pg1"}', values: "1x20 0x40"}
       - {series: 'quorate_gate_open{gate="ha", instance="pg2"}', values: "1x20 0x40"}
     alert_rule_test:
@@ -349,6 +359,7 @@ tests:
   - name: agents
     interval: 15s
     input_series:
+      - {series: 'up{job="quorate", instance="other"}', values: "1x200"}
       - {series: 'up{job="quorate", instance="pg1"}', values: "0x200"}
       - {series: 'quorate_coordination_up{instance="pg2"}', values: "0x200"}
       - {series: 'quorate_remediation_runs{instance="pg2", state="asks"}', values: "1x200"}
@@ -367,6 +378,7 @@ tests:
   - name: sentinel
     interval: 15s
     input_series:
+      - {series: 'up{job="quorate", instance="other"}', values: "1x200"}
       - {series: 'quorate_group_situation{group="torn", instance="r1", situation="disagreed"}', values: "1x200"}
       - {series: 'quorate_group_situation{group="few", instance="r1", situation="unheard"}', values: "1x200"}
       - {series: 'quorate_group_situation{group="even", instance="r1", situation="even"}', values: "1x200"}
@@ -387,6 +399,7 @@ tests:
   - name: a gap in the WAL archive
     interval: 15s
     input_series:
+      - {series: 'up{job="quorate", instance="other"}', values: "1x200"}
       - {series: 'quorate_archive_gap{group="pg-main", member="pg2", instance="pg1"}', values: "0 1x4"}
       - {series: 'quorate_archive_gap{group="other", member="pg2", instance="pg1"}', values: "0x5"}
     promql_expr_test:
@@ -398,6 +411,7 @@ tests:
   - name: a diverged member has its own alert
     interval: 15s
     input_series:
+      - {series: 'up{job="quorate", instance="other"}', values: "1x200"}
       - {series: 'quorate_group_member_healthy{group="pg-main", member="pg1", instance="pg2"}', values: "0x12"}
       - {series: 'quorate_group_member_diverged{group="pg-main", member="pg1", instance="pg2"}', values: "1x12"}
       - {series: 'quorate_group_member_healthy{group="pg-main", member="pg3", instance="pg2"}', values: "0x12"}

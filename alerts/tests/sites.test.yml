@@ -38,6 +38,7 @@ tests:
   - name: a planned move raises no alert, and a long wait for the other site does
     interval: 5s
     input_series:
+      - {series: 'up{job="quorate", instance="other"}', values: "1x200"}
       - {series: 'quorate_group_situation{group="moved", instance="e2", situation="awaiting_site"}', values: "0x12 1 0x80"}
       - {series: 'quorate_group_writable{group="moved", instance="e2"}', values: "1x11 0 0 1x80"}
       - {series: 'quorate_group_situation{group="waits", instance="e2", situation="awaiting_site"}', values: "1x90"}

@@ -5,6 +5,7 @@ tests:
   - name: versions
     interval: 5m
     input_series:
+      - {series: 'up{job="quorate", instance="other"}', values: "1x300"}
       - {series: 'quorate_build_info{instance="pg1", version="0.1.0"}', values: "1x300"}
       - {series: 'quorate_build_info{instance="pg2", version="0.2.0"}', values: "1x300"}
     promql_expr_test:
@@ -19,6 +20,7 @@ tests:
   - name: a pause that was forgotten
     interval: 5m
     input_series:
+      - {series: 'up{job="quorate", instance="other"}', values: "1x300"}
       - {series: 'quorate_remediations_paused{instance="pg2"}', values: "1x300"}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
@@ -29,6 +31,7 @@ tests:
   - name: lasting situations
     interval: 5m
     input_series:
+      - {series: 'up{job="quorate", instance="other"}', values: "1x200"}
       - {series: 'quorate_group_situation{group="pg-main", instance="pg1", situation="went_back"}', values: "1x60"}
       - {series: 'quorate_group_situation{group="pg-main", instance="pg2", situation="stray_primary"}', values: "1x60"}
       - {series: 'quorate_group_situation{group="pg-main", instance="pg3", situation="rejoining"}', values: "1x60"}

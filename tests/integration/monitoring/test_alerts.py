@@ -119,12 +119,15 @@ def test_shipped_alertmanager_configuration_groups_and_inhibits_alerts() -> None
         "slower": {"alertname": "QuorateCheckSlower", "check": "shop", "instance": "pg2", "severity": "info"},
         "lag": {"alertname": "QuorateReplicationLag", "group": "main", "severity": "warning"},
         "site": {"alertname": "QuorateSiteLost", "group": "far", "severity": "critical"},
+        "no agents": {"alertname": "QuorateNoAgents", "severity": "critical"},
+        "their checks": {"alertname": "QuorateChecksNotRun", "instance": "pg1", "severity": "critical"},
+        "their group": {"alertname": "QuorateGroupSilent", "group": "near", "severity": "critical"},
         "its outage": {"alertname": "QuorateNoWrites", "group": "far", "severity": "critical"},
     }
     expected = [
         *(("by-day", names) for names in (["degraded"], ["inodes"], ["lag"], ["pg2", "pg3"])),
         ("for-information", ["slower"]),
-        *(("on-call", names) for names in (["site"], ["urgent"])),
+        *(("on-call", names) for names in (["site"], ["their group"], ["urgent"])),
     ]
     with Alertmanager(require_part("Alertmanager")) as alertmanager:
         alertmanager.start_with(Path(__file__).parents[3] / "alerts/alertmanager.yml")

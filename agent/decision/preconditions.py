@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 
 from agent.decision.findings import Finding
 
+ALERTMANAGER_ACCESS = "alertmanager_access"
 CHANNEL_DELIVERY = "channel_delivery"
 VIP_LINK = "vip_link"
 """The only precondition whose failure makes a leader hand over."""

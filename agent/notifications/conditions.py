@@ -17,7 +17,15 @@ from agent.decision.severity import Severity
 from agent.notifications.notices import Notice, Stage
 from agent.policies.remediation import Verdict as Outcome
 from agent.reporting.backup_status import backup_check_name
-from agent.reporting.check_verdicts import backup_verdict, channel_result, channel_verdict, check_problems, gate_verdict, unreported_verdict
+from agent.reporting.check_verdicts import (
+    backup_verdict,
+    channel_result,
+    channel_verdict,
+    check_problems,
+    gate_verdict,
+    remediations_verdict,
+    unreported_verdict,
+)
 from agent.reporting.events import Event
 from agent.reporting.findings import alike, as_one
 from agent.reporting.status import GroupStatus, Level, StatusDocument, Step, Verdict
@@ -125,6 +133,7 @@ def alert_conditions(
         *_backup_conditions(document),
         *_gate_conditions(document),
         *_traffic_conditions(document),
+        *_remediation_conditions(document),
     )
 
 
@@ -204,11 +213,15 @@ def _check_conditions(document: StatusDocument, check_nodes: Mapping[str, frozen
 
 
 def _backup_conditions(document: StatusDocument) -> Iterator[AlertCondition]:
+    """An unknown status is a problem of its own, unless the state of the group explains it and is notified instead."""
+    writable = {group.name for group in document.groups if group.writes is not None and group.writes.taken}
     for backups in document.backups:
         name = backups.check_name
         is_down = backups.status == Status.UNHEALTHY
         condition = _condition(ConditionKind.CHECK, name, f"{name} is healthy again", backup_verdict(backups), is_down=is_down)
-        yield replace(condition, is_failing=None) if backups.status == Status.UNKNOWN else condition
+        if backups.status == Status.UNKNOWN:
+            condition = replace(condition, is_failing=True if backups.group in writable else None, level=Level.FAIR, has_verdict=False)
+        yield condition
 
 
 def unknown_backup_conditions(document: StatusDocument, groups: Iterable[str]) -> Iterator[AlertCondition]:
@@ -229,9 +242,23 @@ def withdrawn_conditions(notified: Iterable[str], selected: Mapping[str, AlertCo
 
 
 def _gate_conditions(document: StatusDocument) -> Iterator[AlertCondition]:
+    """Missing results are a condition of their own, which does not outlast them by the gate's `hold`.
+
+    A check that is itself unknown is notified as such, or has only just started.
+    """
     for gate in document.gates:
-        closed = _condition(ConditionKind.GATE, gate.name, f"gate {gate.name} is open again", gate_verdict(gate))
+        verdict = gate_verdict(gate)
+        closed = _condition(ConditionKind.GATE, gate.name, f"gate {gate.name} is open again", verdict)
         yield replace(closed, is_failing=None) if gate.state == "unknown" or gate.opens_in_s is not None else closed
+        lacks_results = gate.state == "unknown" and any(need.blocks and not need.suggests_rerun for need in gate.needs)
+        resolved_text = f"gate {gate.name} has results again"
+        missing = _condition(ConditionKind.GATE, f"results for {gate.name}", resolved_text, verdict if lacks_results else None)
+        yield replace(missing, level=Level.FAIR)
+
+
+def _remediation_conditions(document: StatusDocument) -> Iterator[AlertCondition]:
+    if document.remediations is not None:
+        yield _condition(ConditionKind.CHECK, "all remediations", "remediations can run again", remediations_verdict(document))
 
 
 def _traffic_conditions(document: StatusDocument) -> Iterator[AlertCondition]:

@@ -129,12 +129,16 @@ class Remediator:
         await cancel_and_wait(*self._steps.values(), self._loop_task, timeout_s=TIMEOUT_S)
 
     async def _loop(self) -> None:
-        await watch(
-            self._context.coordinator, KEY_PREFIX, self._on_snapshot, RepeatedWarning("remediations.not_seen", "", self._context.clock)
-        )
+        warning = RepeatedWarning("remediations.not_seen", "", self._context.clock)
+        await watch(self._context.coordinator, KEY_PREFIX, self._on_snapshot, warning, on_error=self._on_coordinator_error)
+
+    def _on_coordinator_error(self) -> None:
+        self.status = replace(self.status, is_disconnected=True)
 
     async def _on_snapshot(self, snapshot: Snapshot) -> Then:
-        if not await self._advance_runs(snapshot):
+        has_open_runs = await self._advance_runs(snapshot)
+        self.status = replace(self.status, is_disconnected=False)
+        if not has_open_runs:
             return Then.WAIT
         await asyncio.sleep(POLL_INTERVAL_S)
         return Then.READ  # time or a check result can also affect an open run
@@ -145,7 +149,7 @@ class Remediator:
         """Advance the runs that this node is responsible for, and return whether any run is open."""
         runs = parse_runs(snapshot)
         pause = parse_pause(snapshot)
-        self.status = remediations_status(runs, pause)
+        self.status = replace(remediations_status(runs, pause), is_disconnected=self.status.is_disconnected)
         self._record_first_seen(runs)
         await self._prune_past_runs(runs)
         await self._reopen_runs(runs)

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from agent.decision.findings import Finding
-from agent.decision.preconditions import CHANNEL_DELIVERY
+from agent.decision.preconditions import ALERTMANAGER_ACCESS, CHANNEL_DELIVERY
 from agent.decision.severity import SKIPPED, Severity, severity_of
 from agent.reporting.backup_status import BackupStatus
 from agent.reporting.remedies import filled, remedies
@@ -115,10 +115,25 @@ def gate_verdict(gate: GateStatus) -> Verdict | None:
 
 
 def agent_verdicts(document: StatusDocument) -> tuple[Verdict, ...]:
-    """Return the verdicts for findings that concern no group, but keep a person from being told. Other nodes' are known from groups."""
+    """Return what keeps the agent from notifying or remediating. The channels of other nodes are known only in a group."""
     findings = (*document.preconditions, *(finding for group in document.groups for finding in group.findings))
     channels = {(finding.node, finding.subject): finding for finding in findings if finding.name == CHANNEL_DELIVERY}
-    return tuple(channel_verdict(finding) for finding in channels.values() if finding.is_warning)
+    broken = (channel_verdict(finding) for finding in channels.values() if finding.is_warning)
+    return *broken, *filter(None, [remediations_verdict(document)])
+
+
+def remediations_verdict(document: StatusDocument) -> Verdict | None:
+    """Return a verdict if this node could not take any step, because it lacks the coordinator or every Alertmanager."""
+    if document.remediations is None:
+        return None
+    sentence = f"remediations cannot run on {document.node}"
+    step = Step("For details", "quorate doctor")
+    if document.remediations.is_disconnected:
+        return Verdict(Level.FAIR, sentence, "the coordinator is unavailable", step)
+    results = [result for result in document.preconditions if result.name == ALERTMANAGER_ACCESS]
+    if results and all(result.is_warning for result in results):
+        return Verdict(Level.FAIR, sentence, results[0].sentence.removeprefix(f"on {document.node}, "), step)
+    return None
 
 
 def channel_result(document: StatusDocument, channel: str) -> Finding | None:

@@ -634,6 +634,8 @@ class RemediationsStatus:
 
     paused: str
     open: tuple[RemediationStatus, ...]
+    is_disconnected: bool = False
+    """The coordinator has failed the last request, so the runs may be outdated and none can start."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from agent.decision.event_kind import ConditionKind, EventKind
+from agent.decision.findings import Finding
 from agent.decision.severity import Severity
 from agent.decision.view import ServiceState
 from agent.notifications.conditions import (
@@ -18,7 +19,7 @@ from agent.notifications.conditions import (
 )
 from agent.notifications.notices import Stage
 from agent.reporting.events import Event, Scalar
-from agent.reporting.status import GroupStatus, Level, OtherCheck, OtherNode, StatusDocument, WritesStatus
+from agent.reporting.status import GroupStatus, Level, NeedStatus, OtherCheck, OtherNode, RemediationsStatus, StatusDocument, WritesStatus
 from agent.reporting.verdict import with_verdict
 from tests.unit.agent.reporting.samples import WALL_S, channel_finding, check_status, document, gate_closed
 
@@ -95,6 +96,25 @@ def test_gate_that_only_waits_for_its_hold_time_is_not_failing() -> None:
     assert condition_of(ConditionKind.GATE, replace(document(), gates=(closed,))).is_failing
     assert condition_of(ConditionKind.GATE, replace(document(), gates=(replace(closed, opens_in_s=60.0),))).is_failing is None
     assert condition_of(ConditionKind.GATE, replace(document(), gates=(replace(closed, state="open"),))).is_failing is False
+
+
+@pytest.mark.parametrize(("is_reported", "is_failing"), [(True, False), (False, True)])
+def test_unknown_gate_is_failing_only_if_a_result_is_missing(is_reported: bool, is_failing: bool) -> None:
+    """After a restart, a check with a long interval is unknown for minutes."""
+    need = NeedStatus("shop", "unknown", blocks=True, since_wall_s=WALL_S, suggests_rerun=is_reported)
+    gate = replace(gate_closed(), state="unknown", needs=(need,))
+    conditions = alert_conditions(replace(document(), groups=(), gates=(gate,)), {})
+    assert {condition.subject: condition.is_failing for condition in conditions} == {
+        gate.name: None,
+        f"results for {gate.name}": is_failing,
+    }
+
+
+@pytest.mark.parametrize(("states", "is_failing"), [(("failed", "failed"), True), (("failed", "passed"), False), (("accepted",), False)])
+def test_remediations_need_only_one_alertmanager(states: tuple[str, ...], is_failing: bool) -> None:
+    results = tuple(Finding("alertmanager_access", "pg1", state, "warning") for state in states)
+    conditions = alert_conditions(replace(document(), remediations=RemediationsStatus("", ()), preconditions=results), {})
+    assert [condition.is_failing for condition in conditions if condition.subject == "all remediations"] == [is_failing]
 
 
 def test_reminder_mentions_the_duration_only_once() -> None:

@@ -34,7 +34,7 @@ export function showRemediations(runs, wall_s) {
 function line(run) {
   const level = ENDED[run.state] ?? "fair";
   const approver = run.approved_by ? element("span", `approved by ${run.approved_by}`, "small") : null;
-  const state = element("span", LABELS[run.state] ?? run.state, level);
+  const state = element("span", run.is_unconfirmed ? "ended" : LABELS[run.state] ?? run.state, level);
   return within(
     "li", null, symbol(level), element("strong", `${run.remediation} on ${run.node}`), state,
     element("span", `${run.alert}, ${run.when}`, "small"), element("span", run.sentence, "small"), approver,

@@ -23,6 +23,8 @@ import trustme
 import yaml
 
 from agent.cli.main import run
+from agent.configuration.member_checks import derived_checks
+from agent.configuration.parsing.document import read_document
 from agent.demo.throwaway_postgres import free_port
 from tests.features import MOUNT_NAMESPACE, require_mount_namespace
 from tests.lab.priority import high_cpu_share, set_cpu_share
@@ -108,10 +110,7 @@ class Deployment:
         (self.directory / "answers.yaml").write_text(answers, encoding="utf-8")
         options = ("--node", "one", "--address", "127.0.0.1", "--output", file, "--answers", self.directory / "answers.yaml")
         assert run(["init", "--yes", *map(str, (*options, *args))]) == 0
-        checks = yaml.safe_load(file.read_text(encoding="utf-8"))["checks"]
-        checks.pop("consul", None)
-        # YAML 1.1 reads the key `on` as True.
-        return {name: {str(key): value for key, value in check.items() if key is not True} for name, check in checks.items()}
+        return derived_checks(read_document(file.read_text(encoding="utf-8"), {}).values)
 
     def _start_postgres(self, stack: ExitStack) -> dict[str, dict]:
         self.primary = stack.enter_context(new_server(oldest_and_newest()[-1]))

@@ -1,12 +1,14 @@
-"""A group's failover history, for the web UI and `quorate history`. No rule reads it."""
+"""A group's history: the record of its leaders and its outages, for `history`, `uptime` and notifications. No rule reads it."""
 
 from __future__ import annotations
 
 import contextlib
 import math
-from collections.abc import Mapping
+from bisect import bisect_left
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
+from itertools import zip_longest
 
 from agent.coordination.coordinator import Coordinator
 from agent.coordination.values import decode, encode
@@ -24,6 +26,8 @@ VACATED = "vacated"
 """The step that both the old and the new leader record: the release of the lease."""
 PREDECESSOR_SUFFIX = "-before"
 """The suffix, after an epoch's key, of the key that holds the previous leader's steps."""
+LAST_COMMIT_SUFFIX = "-served"
+"""The suffix, after an epoch's key, of the key that holds the time of its leader's last commit."""
 
 
 class HistoryReason(StrEnum):
@@ -63,6 +67,7 @@ PAUSES = frozenset({HistoryReason.PAUSED, HistoryReason.UNPAUSED})
 WITHOUT_DOWNTIME = PAUSES | {HistoryReason.LEASE_REWRITTEN, HistoryReason.REINIT}
 LEADER_CHANGES = tuple(reason for reason in HistoryReason if reason not in WITHOUT_DOWNTIME | {HistoryReason.BACK})
 """The reasons that start a new epoch."""
+_PAUSE_LIMITS = PAUSES | {HistoryReason.RECOVERED, HistoryReason.FORMED}
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,6 +106,28 @@ class _PredecessorSteps:
     steps: tuple[HistoryStep, ...]
 
 
+@dataclass(frozen=True, slots=True)
+class _LastCommit:
+    """When a leader that has been replaced last saw a client commit. The other nodes could not see that if it was cut off from them."""
+
+    epoch: int
+    wall_s: float
+
+
+@dataclass(frozen=True, slots=True)
+class RecordedOutage:
+    """An outage, which may span several entries. Until `paused_until_wall_s` it is maintenance, because it began during a pause."""
+
+    started_wall_s: float
+    ended_wall_s: float
+    sentence: str
+    paused_until_wall_s: float = 0.0
+
+
+OutageReader = Callable[[str], Awaitable[Sequence[RecordedOutage] | None]]
+"""Returns the outages of the group with this name, or None if its history cannot be read."""
+
+
 async def append(coordinator: Coordinator, group: str, entry: HistoryEntry, timeout_s: float = 5.0) -> None:
     """Write the entry, replacing any earlier one for its epoch, and delete the oldest entries beyond MAX_ENTRIES. Idempotent.
 
@@ -130,6 +157,12 @@ async def append_predecessor_steps(
     )
 
 
+async def append_last_commit(coordinator: Coordinator, group: str, epoch: int, wall_s: float, timeout_s: float = 5.0) -> None:
+    """Store when the leader of `epoch` last saw a commit. The outage that has ended this epoch cannot have begun earlier."""
+    value = encode(_LastCommit(epoch, wall_s))
+    await coordinator.transact((Operation(Verb.SET, f"{history_key(group, epoch)}{LAST_COMMIT_SUFFIX}", value=value),), timeout_s)
+
+
 async def read_history(coordinator: Coordinator, group: str, timeout_s: float = 5.0) -> tuple[HistoryEntry, ...]:
     """Return all readable entries, oldest first."""
     snapshot = await coordinator.read(_history_prefix(group), timeout_s)
@@ -137,9 +170,41 @@ async def read_history(coordinator: Coordinator, group: str, timeout_s: float = 
     entries = (
         _merge_steps(decode(HistoryEntry, value), values.get(f"{key}{PREDECESSOR_SUFFIX}"))
         for key, value in values.items()
-        if not key.endswith(PREDECESSOR_SUFFIX)
+        if not key.endswith((PREDECESSOR_SUFFIX, LAST_COMMIT_SUFFIX))
     )
-    return tuple(sorted((entry for entry in entries if entry is not None), key=lambda entry: (entry.epoch, entry.ended_wall_s)))
+    ordered = sorted(filter(None, entries), key=lambda entry: (entry.epoch, entry.ended_wall_s))
+    commits = filter(None, (decode(_LastCommit, value) for key, value in values.items() if key.endswith(LAST_COMMIT_SUFFIX)))
+    last_commits = sorted(commits, key=lambda commit: commit.epoch)
+    return tuple(_after_last_commit(entry, last_commits) for entry in ordered)
+
+
+def _after_last_commit(entry: HistoryEntry, commits: Sequence[_LastCommit]) -> HistoryEntry:
+    """Return the entry without the time in which an earlier leader still served. A commit after the outage is due to a wrong clock."""
+    count = bisect_left(commits, entry.epoch, key=lambda commit: commit.epoch)
+    if not count or not entry.started_wall_s < commits[count - 1].wall_s < entry.ended_wall_s:
+        return entry
+    served_s = commits[count - 1].wall_s - entry.started_wall_s
+    steps = tuple(replace(step, at_s=max(0.0, round(step.at_s - served_s, 3))) for step in entry.steps)
+    return replace(entry, started_wall_s=entry.started_wall_s + served_s, duration_s=entry.duration_s - served_s, steps=steps)
+
+
+def recorded_outages(entries: Sequence[HistoryEntry]) -> list[RecordedOutage]:
+    """Return the outages of a history, oldest first. If the leader changed again during one, its entries overlap, and are joined."""
+    marks = [entry for entry in entries if entry.reason in _PAUSE_LIMITS]
+    pauses = [
+        (entry.ended_wall_s, math.inf if following is None else following.ended_wall_s)
+        for entry, following in zip_longest(marks, marks[1:])
+        if entry.reason is HistoryReason.PAUSED
+    ]
+    outages: list[RecordedOutage] = []
+    with_downtime = (entry for entry in entries if entry.duration_s > 0 and entry.reason is not HistoryReason.FORMED)
+    for entry in sorted(with_downtime, key=lambda entry: entry.started_wall_s):
+        if outages and entry.started_wall_s < outages[-1].ended_wall_s:
+            outages[-1] = replace(outages[-1], ended_wall_s=max(outages[-1].ended_wall_s, entry.ended_wall_s))
+        else:
+            paused_until_wall_s = next((end_s for start_s, end_s in pauses if start_s <= entry.started_wall_s < end_s), 0.0)
+            outages.append(RecordedOutage(entry.started_wall_s, entry.ended_wall_s, entry.sentence, paused_until_wall_s))
+    return outages
 
 
 def _merge_steps(entry: HistoryEntry | None, predecessor_value: bytes | None) -> HistoryEntry | None:

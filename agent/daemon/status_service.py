@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 import agent
 from agent.coordination.health_report import UptimeQuery
+from agent.coordination.history import OutageReader
 from agent.coordination.reading import LONG_AGO_S
 from agent.daemon.priority import competes_with
 from agent.decision.context import UNREACHABLE_AFTER_PERIODS
@@ -78,6 +79,7 @@ class StatusService:
     _jobs: Jobs
     _preconditions: PreconditionRunner
     _problems: Callable[[], tuple[str, ...]]
+    _read_outages: OutageReader
 
     def __post_init__(self) -> None:
         self._started_at = self._parts.clock.now()
@@ -123,7 +125,7 @@ class StatusService:
         return self._history.wall_ms()
 
     async def uptime(self, query: UptimeQuery) -> UptimeReport:
-        return await self._results.uptime(query)
+        return await self._results.uptime(query, self._read_outages)
 
     def gates(self) -> tuple[GateStatus, ...]:
         return self._gates.gates()

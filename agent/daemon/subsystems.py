@@ -76,7 +76,14 @@ class Subsystems:
         self._gates = GateKeeper(parts.node, parts.clock, self._results, parts.audit)
         self._operations = GroupOperations(parts.clock, parts.coordinator, parts.audit, parts.groups, parts.sentinel_groups)
         context = SubsystemContext(
-            parts.node, parts.clock, parts.coordinator, self._results, parts.audit, parts.directory, parts.in_container
+            parts.node,
+            parts.clock,
+            parts.coordinator,
+            self._results,
+            parts.audit,
+            parts.directory,
+            parts.in_container,
+            self._operations.outages,
         )
         self._silences = Silences(parts.clock, parts.coordinator, parts.audit)
         self._heartbeats = Heartbeats(parts.clock)
@@ -111,6 +118,7 @@ class Subsystems:
             self.jobs,
             self._preconditions,
             self._problems,
+            self._operations.outages,
         )
         self._workers = WorkerPool(parts.clock) if parts.group_names else None
         """The pool that runs the checks. None on a node that is in no group, where checks run in the agent itself."""

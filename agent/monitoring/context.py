@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from agent.coordination.coordinator import Coordinator
+from agent.coordination.history import OutageReader
 from agent.monitoring.result_exchange import ResultExchange
 from agent.reporting.events import EventLog
 from agent.toolkit.clock import Clock
@@ -22,3 +23,4 @@ class SubsystemContext:
     audit: EventLog
     directory: Path
     in_container: bool = False
+    read_outages: OutageReader | None = None

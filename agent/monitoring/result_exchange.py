@@ -22,6 +22,7 @@ from agent.coordination.health_report import (
     UptimeQuery,
 )
 from agent.coordination.health_report_exchange import STALE_AFTER_S, HealthReportExchange, is_current
+from agent.coordination.history import OutageReader
 from agent.decision.severity import SKIPPED, Severity, severity_of
 from agent.monitoring.availability.calculation import combine
 from agent.monitoring.availability.exchange import UptimeExchange
@@ -220,11 +221,18 @@ class ResultExchange:
         descriptions = descriptions_of(state for _, state in states)
         return await in_thread(node_overview, self._node, self._clock.wall_s(), records, descriptions)
 
-    async def uptime(self, query: UptimeQuery) -> UptimeReport:
+    async def uptime(self, query: UptimeQuery, read_outages: OutageReader) -> UptimeReport:
         query = replace(query, identity=self._clock.nonce())
         parts = {self._node: await self._history.part(query)}
         parts |= await self._uptime.ask(query, [node.name for node in self._other_nodes])
-        return await in_thread(combine, query, parts, self._history.definitions)
+        groups = sorted({name for part in parts.values() for name in part.groups})
+        outages = await asyncio.gather(*map(read_outages, groups))
+        recorded = {name: found for name, found in zip(groups, outages, strict=True) if found is not None}
+        report = await in_thread(combine, query, parts, self._history.definitions, recorded)
+        unread = (
+            f"{name}: its history cannot be read, so outages that no node observed are missing" for name in groups if name not in recorded
+        )
+        return replace(report, problems=(*report.problems, *unread))
 
 
 def _cloudspace(state: CheckState) -> ReportedCloudspace | None:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from agent.configuration.sections.remediations import ALL
 from agent.coordination import orders
 from agent.coordination.coordinator import Coordinator
-from agent.coordination.history import HistoryEntry, read_history
+from agent.coordination.history import HistoryEntry, RecordedOutage, read_history, recorded_outages
 from agent.coordination.intents import StoredIntent, submit
 from agent.coordination.job_marker import JobMarker, find_marker
 from agent.coordination.values import decode
@@ -39,6 +39,7 @@ from agent.toolkit.polling import Polling
 if TYPE_CHECKING:
     from agent.engines.sentinel.loop import SentinelLoop
 
+OUTAGES_TIMEOUT_S = 2.0
 TIMEOUT_S = 5.0
 UNSTABLE_SITUATIONS = frozenset(
     {
@@ -100,6 +101,12 @@ class GroupOperations:
         coordinators = self._reachable_coordinators(group)
         histories = await asyncio.gather(*(read_history(coordinator, group, TIMEOUT_S) for coordinator in coordinators))
         return tuple(sorted(chain(*histories), key=lambda entry: (entry.epoch, entry.ended_wall_s)))
+
+    async def outages(self, group: str) -> list[RecordedOutage] | None:
+        """Return the outages in the group's history, or None if that cannot be read soon."""
+        with contextlib.suppress(CoordinationError, TimeoutError):
+            return recorded_outages(await asyncio.wait_for(self.history(group), OUTAGES_TIMEOUT_S))
+        return None
 
     def _reachable_coordinators(self, group: str) -> tuple[Coordinator, ...]:
         """Return the group's reachable coordinators. If there is none, return the active one, so that its error is reported."""

@@ -131,6 +131,8 @@ def _outage_row(outage: Outage) -> Sequence[str]:
     if outage.count > 1:
         cause = f"{outage.count} outages until {_time(outage.end_wall_s)}; the longest: {cause}"
     lasted = _duration(outage.down_s) + (", ongoing" if outage.is_ongoing else "")
+    if outage.maintenance_s:
+        lasted = f"{_duration(outage.maintenance_s)}, in a pause"
     return _time(outage.start_wall_s), lasted, outage.name, outage.node or "(group)", cause
 
 

@@ -12,11 +12,14 @@ from itertools import compress
 from operator import mul
 
 from agent.coordination.health_report import UptimeQuery
+from agent.coordination.history import RecordedOutage
+from agent.monitoring.availability.recorded import with_recorded_outages
 from agent.monitoring.availability.recorder import Subject
 from agent.monitoring.availability.report import MAX_BARS, MAX_OUTAGES, Availability, Objective, ObjectiveState, Outage, UptimeReport
-from agent.monitoring.availability.spans import Span, reconcile, with_joined_outages
+from agent.monitoring.availability.spans import NO_WRITES, Span, State, reconcile, with_joined_outages
 from agent.monitoring.availability.timeline import Timeline
 
+NO_OUTAGES: Mapping[str, Sequence[RecordedOutage]] = {}
 _BAR_LETTERS = "-mhm?du"
 _SHORT_MAINTENANCE, _HEALTHY, _MAINTENANCE, _UNKNOWN, _DEGRADED, _UNHEALTHY = range(1, len(_BAR_LETTERS))
 """The rank of each state in a bar, which is also the position of its letter."""
@@ -75,8 +78,13 @@ def node_part(
     return NodePart(query.identity, tuple(checks), outages, outage_count - len(outages), groups)
 
 
-def combine(query: UptimeQuery, parts: Mapping[str, NodePart], definitions: Mapping[Subject, Definition]) -> UptimeReport:
-    """Return the report that consists of these nodes' parts."""
+def combine(
+    query: UptimeQuery,
+    parts: Mapping[str, NodePart],
+    definitions: Mapping[Subject, Definition],
+    recorded: Mapping[str, Sequence[RecordedOutage]] = NO_OUTAGES,
+) -> UptimeReport:
+    """Return the report that consists of these nodes' parts, and of the outages in each group's history."""
     spans_by_group: dict[str, dict[str, Sequence[Span]]] = defaultdict(dict)
     for node, part in parts.items():
         for name, of_node in part.groups.items():
@@ -85,9 +93,10 @@ def combine(query: UptimeQuery, parts: Mapping[str, NodePart], definitions: Mapp
     outages = [outage for part in parts.values() for outage in part.outages]
     for name, spans_by_node in sorted(spans_by_group.items()):
         subject = Subject("group", name)
-        spans = with_joined_outages(reconcile(spans_by_node))
+        spans = with_recorded_outages(reconcile(spans_by_node), recorded.get(name, ()), query.start_ms, query.elapsed_end_ms)
+        spans = with_joined_outages(spans)
         groups.append(availability_of(subject, "", definitions.get(subject, Definition()), Timeline.of(spans), query))
-        outages += (_outage(subject, "", span, query) for span in spans if span.unhealthy_ms)
+        outages += (_outage(subject, "", span, query) for span in spans if span.unhealthy_ms or span.cause == NO_WRITES)
     checks = sorted((check for part in parts.values() for check in part.checks), key=lambda check: (check.name, check.node))
     listed = heapq.nlargest(query.outages, outages, key=lambda outage: outage.start_wall_s)
     omitted = len(outages) - len(listed) + sum(part.omitted_outages for part in parts.values())
@@ -179,5 +188,6 @@ def _bars(timeline: Timeline, query: UptimeQuery) -> str:
 
 def _outage(subject: Subject, node: str, span: Span, query: UptimeQuery) -> Outage:
     is_ongoing = span.is_outage and span.end_ms >= query.now_ms
+    paused_s = span.maintenance_ms / 1000 if span.state is State.MAINTENANCE else 0.0
     times_s = (span.start_ms / 1000, span.end_ms / 1000, span.unhealthy_ms / 1000)
-    return Outage(subject.kind, subject.name, node, *times_s, span.outages, span.cause, span.note, is_ongoing)
+    return Outage(subject.kind, subject.name, node, *times_s, span.outages, span.cause, span.note, is_ongoing, paused_s)

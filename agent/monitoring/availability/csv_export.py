@@ -27,8 +27,8 @@ def subjects_csv(report: UptimeReport) -> str:
 
 
 def outages_csv(report: UptimeReport) -> str:
-    """Return a line for each outage. An ongoing one has no end."""
-    return _csv(_OUTAGE_COLUMNS, map(_outage_row, report.outages))
+    """Return a line for each outage. An ongoing one has no end, and one in a pause is left out, because it is no downtime."""
+    return _csv(_OUTAGE_COLUMNS, (_outage_row(outage) for outage in report.outages if not outage.maintenance_s))
 
 
 def omissions(report: UptimeReport, *, lists_outages: bool) -> list[str]:

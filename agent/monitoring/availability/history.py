@@ -18,7 +18,7 @@ from agent.coordination.health_report import UptimeQuery
 from agent.monitoring.availability.calculation import Definition, NodePart, is_selected, node_part
 from agent.monitoring.availability.recorder import Observation, Recorder, Subject
 from agent.monitoring.availability.report import HALF_HOUR_MS, HALF_HOURS, Day
-from agent.monitoring.availability.spans import Span, State
+from agent.monitoring.availability.spans import NO_WRITES, Span, State
 from agent.monitoring.availability.store import Changes, Latencies, Store
 from agent.monitoring.availability.timeline import Timeline
 from agent.monitoring.scheduler import CheckState
@@ -146,7 +146,7 @@ class AvailabilityHistory:
         if not writes.accepts_writes:
             message = ": ".join(filter(None, (writes.node, writes.sentence)))
             observation = replace(
-                observation, state=State.UNHEALTHY, cause="no_writes", note=_bounded(message, MAX_NOTE_BYTES), is_outage=True
+                observation, state=State.UNHEALTHY, cause=NO_WRITES, note=_bounded(message, MAX_NOTE_BYTES), is_outage=True
             )
         self._recorder.observe(subject, observation, _milliseconds(writes.since))
 

@@ -67,6 +67,8 @@ class Outage:
     cause: str
     message: str
     is_ongoing: bool = False
+    maintenance_s: float = 0.0
+    """The length of a group's outage during a pause. It is listed, but `down_s` and `count` are zero."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,6 +17,8 @@ RETENTION_DAYS = 93
 MAX_SUMMARIES = 2 * RETENTION_DAYS
 """A day has one summary, unless outages divide it, and one span that crosses its end."""
 MAX_GAP_IN_OUTAGE_MS = 600_000
+NO_WRITES = "no_writes"
+"""The cause of a group's outage."""
 NOT_RECORDED = "not_recorded"
 """The cause in a half hour that was imported from release 0.3.0."""
 

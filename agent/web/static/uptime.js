@@ -61,7 +61,9 @@ export function outageList({ outages, omitted_outages }, { withNames }) {
   const line = (outage) => within(
     "li", null,
     element("time", absolute(outage.start_wall_s)),
-    element("b", precisely(outage.down_s) + (outage.is_ongoing ? ", ongoing" : "")),
+    element("b", outage.maintenance_s
+      ? `${precisely(outage.maintenance_s)}, in a pause`
+      : precisely(outage.down_s) + (outage.is_ongoing ? ", ongoing" : "")),
     withNames ? element("strong", [outage.name, outage.node].filter(Boolean).join(" on ")) : null,
     element("span", (outage.count > 1 ? `${outage.count} outages; the longest: ` : "") + (outage.message || outage.cause)),
   );

@@ -80,3 +80,20 @@ async def test_old_leaders_steps_are_ignored_without_matching_steps_of_the_new_l
     assert await read_history(coordinator, "pg") == ()
     await append(coordinator, "pg", ENTRY)
     assert await read_history(coordinator, "pg") == (ENTRY,)
+
+
+@pytest.mark.parametrize(("commit_s", "duration_s"), [(-3, 6.0), (4.5, 1.5), (9, 6.0)])
+async def test_outage_begins_no_earlier_than_the_last_commit_of_the_replaced_leader(coordinator, commit_s, duration_s) -> None:
+    await append(coordinator, "main", replace(ENTRY, started_wall_s=1000.0, ended_wall_s=1006.0, duration_s=6.0))
+    await history.append_last_commit(coordinator, "main", 1, 1000.0 + commit_s)
+    (entry,) = await read_history(coordinator, "main")
+    assert (entry.duration_s, entry.ended_wall_s - entry.started_wall_s) == (duration_s, duration_s)
+
+
+def test_outages_of_a_history_are_joined_and_know_their_pause() -> None:
+    def entry(reason: HistoryReason, started_s: float, ended_s: float) -> HistoryEntry:
+        return replace(ENTRY, reason=reason, started_wall_s=started_s, ended_wall_s=ended_s, duration_s=ended_s - started_s, sentence="")
+
+    times = (("formed", 0, 3), ("expired", 10, 16), ("crashed", 10, 20), ("paused", 30, 30), ("unpaused", 50, 50), ("resumed", 40, 52))
+    outages = history.recorded_outages([entry(HistoryReason(reason), *period) for reason, *period in times])
+    assert outages == [history.RecordedOutage(10, 20, ""), history.RecordedOutage(40, 52, "", 50)]

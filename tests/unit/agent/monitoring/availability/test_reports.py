@@ -12,6 +12,7 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from agent.coordination.health_report import UptimeQuery
+from agent.coordination.history import RecordedOutage
 from agent.monitoring import packing
 from agent.monitoring.availability.calculation import Definition, NodePart, availability_of, combine, node_part, shortened
 from agent.monitoring.availability.csv_export import outages_csv
@@ -148,3 +149,20 @@ def test_text_in_csv_stays_text(message: str, cell: str) -> None:
     report = UptimeReport(0, 90, outages=(Outage("check", "web", "n1", 0, 61.5, 61.5, 1, "timeout", message),))
     rows = list(csv.reader(io.StringIO(outages_csv(report)), quoting=csv.QUOTE_NONNUMERIC))
     assert rows[1:] == [["check", "web", "n1", "1970-01-01T00:00:00Z", "1970-01-01T00:01:01Z", 61.5, 1, "timeout", cell]]
+
+
+@pytest.mark.parametrize(
+    ("observed", "recorded", "expected", "listed"),
+    [
+        pytest.param("HH-----uHH", RecordedOutage(2, 8, "power cut"), "hhuuuuuuhh", [(2, 6, 0)], id="no agent was running"),
+        pytest.param("hhuuuuuHHH", RecordedOutage(5, 7, "partition"), "hhhhhuuhhh", [(5, 2, 0)], id="the old leader still served"),
+        pytest.param("hhuuuuuuuu", RecordedOutage(2, 4, "no VIP"), "hhuuuuuuuu", [(2, 8, 0)], id="it has not ended"),
+        pytest.param("Hmmmmm-HHH", RecordedOutage(3, 7, "down", 6), "hmmmmmuhhh", [(6, 1, 0), (3, 0, 3)], id="it began in a pause"),
+        pytest.param("--HHHHHHHH", RecordedOutage(-5, 2, "down"), "uuhhhhhhhh", [(0, 2, 0)], id="it began before the period"),
+    ],
+)
+def test_outages_of_a_group_are_those_of_its_history(observed: str, recorded: RecordedOutage, expected: str, listed: list) -> None:
+    parts = {"n0": NodePart("", groups={"main": spans_of(observed, "n0")})}
+    report = combine(UptimeQuery("", 0, 10_000, 10_000, outages=10, bars=10), parts, {}, {"main": [recorded]})
+    assert [(group.bars, group.down_s, group.outages) for group in report.subjects] == [(expected, expected.count("u"), 1)]
+    assert [(outage.start_wall_s, outage.down_s, outage.maintenance_s) for outage in report.outages] == listed

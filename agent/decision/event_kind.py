@@ -41,6 +41,8 @@ class EventKind(StrEnum):
     HOOKS_RUN = "hooks.run"
     LEADER_CHANGED = "leader.changed"
     """Another node has become a group's primary. That node reports it; for a group that Sentinel fails over, every node does."""
+    OUTAGE_ENDED = "outage.ended"
+    """A group serves its clients again, after an outage that is in its history. The node that serves them reports it."""
     LEADER_FOLLOWED = "leader.followed"
     """All client routing of a group that Sentinel fails over points to its new primary."""
     SENTINEL_SPOKE = "sentinel.spoke"

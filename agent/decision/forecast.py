@@ -63,7 +63,8 @@ BLOCKER_BY_OBJECTION = {ObjectionKind.LAG: Blocker.LAG, ObjectionKind.SYNC_SET: 
 def failover_forecast(ctx: Context) -> FailoverForecast:
     """Return the failover forecast as this node sees it."""
     if ctx.record is None:
-        reason = Reason(Blocker.NO_LEASE, _no_lease_text(ctx))
+        is_unread = ctx.view.coordination.last_read_at is None and bool(ctx.view.highest_epoch)
+        reason = Reason(Blocker.BLIND if is_unread else Blocker.NO_LEASE, _no_lease_text(ctx))
         return FailoverForecast(is_possible=False, candidates=(), blocking=(reason.sentence,), rejected=(), reasons=(reason,))
     ranking = _ranking(ctx, ctx.record)
     candidates = ranking.order or ranking.eligible_soon
@@ -82,7 +83,7 @@ def _ranking(ctx: Context, record: LeaseRecord) -> Ranking:
 
 def _no_lease_text(ctx: Context) -> str:
     """Return a message that explains why there is no lease, and what the group is waiting for."""
-    if ctx.is_coordinator_unreachable and ctx.knows_of_no_lease:
+    if ctx.view.coordination.last_read_at is None or (ctx.is_coordinator_unreachable and ctx.knows_of_no_lease):
         return Situation.BLIND.sentence
     if not ctx.needs_bootstrap:
         return (Situation.UNREADABLE if ctx.view.lease.exists else Situation.KEY_LOST).sentence

@@ -68,6 +68,8 @@ class AlertCondition:
     """The key of one finding of a group at risk. The condition without one stands for the group as a whole."""
     is_complete: bool = False
     """Whether every node of a group at risk has reported its tests, so that a finding which is not listed has passed."""
+    recorded_s: float | None = None
+    """The length of a write outage that is over, according to the group's history. None if that has not been read."""
 
     @property
     def is_urgent(self) -> bool:
@@ -100,14 +102,20 @@ class AlertCondition:
             sentence = f"{self.subject}: [{self.finding}] is resolved after {format_elapsed(duration_s)}, but the group is still at risk"
             return replace(self.notice(Stage.LASTS, wall_s, 0.0), sentence=sentence)
         if stage is Stage.OVER:
-            duration_text = f"{format_elapsed(duration_s)}{' of downtime' if self.event is ConditionKind.NO_WRITES else ''}"
-            sentence = f"{self.resolved_text} after {duration_text}"
+            sentence = f"{self.resolved_text} after {format_elapsed(duration_s)}"
+            if self.event is ConditionKind.NO_WRITES:
+                sentence = f"{self.resolved_text}{self._downtime_text(duration_s)}"
             return Notice(self.event.value, self.subject, stage, Level.GOOD, sentence, wall_s, labels=self.labels)
         reminder = ""
         if stage is Stage.LASTS:
             reminder = " (reminder)" if self.for_s and self.is_urgent else f" (reminder, unresolved for {format_elapsed(duration_s)})"
         details = (f"{self.sentence}{reminder}", wall_s - duration_s, self.why, self.step.words, self.step.command)
         return Notice(self.event.value, self.subject, stage, self.level, *details, self.labels, self.finding)
+
+    def _downtime_text(self, observed_s: float) -> str:
+        if self.recorded_s == 0:
+            return "; its history has no outage, so only the node that reported one may have been cut off"
+        return f" after {format_elapsed(observed_s if self.recorded_s is None else self.recorded_s)} of downtime"
 
 
 def whole_of(key: str) -> str:
@@ -160,9 +168,8 @@ def _group_conditions(group: GroupStatus, node: str, wall_s: float) -> Iterator[
         ConditionKind.AT_RISK, group.name, verdict.level is not Level.GOOD, f"{group.name} is healthy again", *details, age_s
     )
     pending = [finding for finding in group.findings if finding.is_pending]
-    if verdict.level is Level.BAD:
-        yield replace(at_risk, is_failing=None)
-    elif verdict.level is Level.UNKNOWN and writes.taken and _age_s(pending, wall_s) < MAX_PENDING_S:
+    is_being_tested = verdict.level is Level.UNKNOWN and writes.taken and _age_s(pending, wall_s) < MAX_PENDING_S
+    if verdict.level is Level.BAD or is_being_tested:  # an outage is a condition of its own, which must last for its own delay
         yield replace(at_risk, is_failing=None, sentence="")
     elif verdict.level is Level.FAIR and Blocker.BLIND not in group.blockers:
         yield replace(at_risk, is_complete=not pending and all(member.is_reachable for member in group.members))
@@ -301,10 +308,14 @@ def event_notice(event: Event, node: str) -> Notice | None:
     if event.kind is EventKind.JOB_FAILED:
         details = f"quorate job show {event.fields.get('job')}"
         return replace(notice, sentence=f"{subject}: {event.sentence}", todo="For details", command=details)
-    if event.kind is EventKind.LEADER_CHANGED:
+    if event.kind in (EventKind.LEADER_CHANGED, EventKind.OUTAGE_ENDED):
         return replace(notice, sentence=f"{subject}: {event.sentence}")
     origin = node if subject == node else f"{subject} on {node}"
     return notice if "remediation" in event.fields else replace(notice, sentence=f"{origin}: {event.sentence}")
+
+
+def names_a_loss(event: Event) -> bool:
+    return bool(event.fields.get("lost_bytes") or event.fields.get("is_loss_possible"))
 
 
 def is_wanted(event: str, patterns: tuple[str, ...]) -> bool:

@@ -16,7 +16,7 @@ from agent.coordination.coordinator import Snapshot
 from agent.coordination.values import decode, encode
 from agent.decision.event_kind import ConditionKind
 from agent.decision.transaction import Operation, Verb
-from agent.notifications.conditions import AlertCondition, whole_of
+from agent.notifications.conditions import OUTAGES, AlertCondition, whole_of
 from agent.notifications.notices import Message, Notice, Stage
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
@@ -184,6 +184,8 @@ class PendingEvent:
     notice: Notice
     at: Instant
     mark: str = ""
+    is_superfluous_if_paged: bool = False
+    """It only reports a group's outage, so it is dropped if that outage has been notified meanwhile."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -255,7 +257,7 @@ def restart_observations(
 def due_notices(timing: ChannelTiming, inputs: NotifierInput, events: tuple[PendingEvent, ...]) -> DueNotices | None:
     """Return all notices that are due now, to be sent as one message, or None if nothing is due yet."""
     inputs = replace(inputs, notified={key: entry for key, entry in inputs.notified.items() if whole_of(key) in inputs.notified})
-    updates = sorted(_updates(timing, inputs), key=lambda update: not update.notice.is_urgent)
+    updates = sorted(_without_early_outages(_updates(timing, inputs)), key=lambda update: not update.notice.is_urgent)
     free_slots = max(0, MAX_NOTIFIED - len(inputs.notified))
     follow_ups = [update for update in updates if update.key in inputs.notified]
     first_notices = [update for update in updates if update.key not in inputs.notified]
@@ -288,6 +290,13 @@ class _Update:
     notice: Notice
     notified: NotifiedProblem | None
     is_due: bool
+
+
+def _without_early_outages(updates: Iterable[_Update]) -> list[_Update]:
+    """Drop each outage that is not due, unless another is. It would make a page of a message, although it may end in time."""
+    kept = list(updates)
+    outages = [update for update in kept if update.notice.event in OUTAGES and update.notice.stage is Stage.BEGAN]
+    return kept if any(update.is_due for update in outages) else [update for update in kept if update not in outages]
 
 
 def _updates(timing: ChannelTiming, inputs: NotifierInput) -> Iterable[_Update]:

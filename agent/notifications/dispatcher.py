@@ -7,13 +7,14 @@ coordinator every node sends, because a duplicate is better than none. Those not
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 
 from agent.configuration.sections.notifications import Channel
 from agent.coordination.coordinator import Committed, Coordinator
+from agent.coordination.history import OutageReader
 from agent.decision.event_kind import ConditionKind, EventKind
-from agent.notifications.conditions import AlertCondition, event_notice, is_wanted, reaches, withdrawn_conditions
+from agent.notifications.conditions import AlertCondition, event_notice, is_wanted, names_a_loss, reaches, withdrawn_conditions
 from agent.notifications.dedup import (
     KEY_PREFIX,
     ChannelTiming,
@@ -33,6 +34,7 @@ from agent.notifications.dedup import (
 from agent.notifications.notices import MAX_NOTICES, build_message
 from agent.notifications.outbox import Outbox
 from agent.reporting.events import Event
+from agent.reporting.status import Level
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError
 from agent.toolkit.instant import Instant, observer_elapsed_s
@@ -57,8 +59,10 @@ class ChannelDispatcher:
         clock: Clock,
         coordinator: Coordinator,
         make_outbox: Callable[[Callable[[str], bool], Callable[[frozenset[str]], None]], Outbox],
+        read_outages: OutageReader | None = None,
     ) -> None:
         self.name = name
+        self._read_outages = read_outages
         self._node = node
         self._link = link
         self._channel = channel
@@ -83,15 +87,39 @@ class ChannelDispatcher:
     def on_event(self, event: Event) -> None:
         """Queue an event of this node for notification, if the channel wants it."""
         is_old = self._clock.wall_s() - event.wall_s > MAX_EVENT_AGE_S  # it predates this channel
-        notice = event_notice(event, self._node) if is_wanted(event.kind.value, self._channel.events) and not is_old else None
-        is_covered = event.kind is EventKind.LEADER_CHANGED and f"{ConditionKind.NO_WRITES.value}/{event.group}" in self._notified()
-        if notice is None or (is_covered and not event.fields.get("lost_bytes")):  # the outage's last notice names the leader, but no loss
+        notice = None if is_old else event_notice(event, self._node)
+        if notice is None:
+            return
+        if self._reports_an_outage(event):  # it would have paged, so the channel's severity does not apply
+            outage = replace(notice, event=ConditionKind.NO_WRITES.value)
+            self._queue(PendingEvent(outage, self._clock.now(), is_superfluous_if_paged=not names_a_loss(event)))
+            return
+        is_covered = event.kind is EventKind.LEADER_CHANGED and self._is_outage_notified(notice.subject) and not names_a_loss(event)
+        if is_covered or not is_wanted(event.kind.value, self._channel.events):  # the outage's last notice names the leader, but no loss
             return
         if not reaches(notice.level, self._channel.severity) or not self._channel.selects(notice.labels):
             return
         mark = f"{event.kind.value}/{event.group}/{event.epoch}" if event.kind is EventKind.LEADER_CHANGED else ""
+        self._queue(PendingEvent(notice, self._clock.now(), mark))
+
+    def _queue(self, event: PendingEvent) -> None:
         self._dropped_events += len(self._pending_events) >= MAX_PENDING_EVENTS
-        self._pending_events = (*self._pending_events, PendingEvent(notice, self._clock.now(), mark))[-MAX_PENDING_EVENTS:]
+        self._pending_events = (*self._pending_events, event)[-MAX_PENDING_EVENTS:]
+
+    def _reports_an_outage(self, event: Event) -> bool:
+        """Return whether the event ends an outage that this channel must hear of, even if no node could send while it lasted."""
+        if event.kind is not EventKind.OUTAGE_ENDED or not is_wanted(ConditionKind.NO_WRITES.value, self._channel.events):
+            return False
+        is_long = float(event.fields.get("downtime_s") or 0) >= self._channel.after
+        return self._channel.selects({}) and (is_long or (names_a_loss(event) and reaches(Level.FAIR, self._channel.severity)))
+
+    def _is_outage_notified(self, group: str) -> bool:
+        return any(f"{kind.value}/{group}" in self._notified() for kind in (ConditionKind.NO_WRITES, ConditionKind.SITE_LOST))
+
+    def _is_superfluous(self, event: PendingEvent) -> bool:
+        return event.mark in self._stored.sent_log.marks or (
+            event.is_superfluous_if_paged and self._is_outage_notified(event.notice.subject)
+        )
 
     def set_sent_log(self, stored: VersionedLog) -> None:
         """Apply the channel's log, after it has changed or was read for the first time."""
@@ -126,9 +154,8 @@ class ChannelDispatcher:
         selected = {condition.key: condition.limited_to(channel.severity) for condition in wanted}
         selected |= {condition.key: condition for condition in withdrawn_conditions(self._notified(), selected)}
         self._observed = update_observations(self._observed, selected.values(), now)
-        self._pending_events = tuple(
-            event for event in self._pending_events if not event.mark or event.mark not in self._stored.sent_log.marks
-        )
+        selected |= await self._with_recorded_downtime(selected)
+        self._pending_events = tuple(event for event in self._pending_events if not self._is_superfluous(event))
         first_seen = self._update_first_seen(now)
         notified = {key: (problem, first_seen[key, problem]) for key, problem in self._notified().items()}
         events = self._pending_events
@@ -157,6 +184,23 @@ class ChannelDispatcher:
             self._unrecorded |= {key: due_now.notified.get(key) for key in changed}
         self._forget_events(reported_count)
         self.outbox.put(message)
+
+    async def _with_recorded_downtime(self, conditions: Mapping[str, AlertCondition]) -> dict[str, AlertCondition]:
+        """Return the notified outages that are over, with their length from the history. One node may have seen more or less of them."""
+        found = {}
+        for key, problem in self._notified().items():
+            condition = conditions.get(key)
+            observed = self._observed.get(key)
+            if condition is None or condition.event is not ConditionKind.NO_WRITES or self._read_outages is None or observed is None:
+                continue
+            if observed.is_failing or observer_elapsed_s(observed.since, self._clock.now()) < self._channel.after / 2:
+                continue
+            if (outages := await self._read_outages(condition.subject)) is not None:
+                lengths_s = (
+                    outage.ended_wall_s - outage.started_wall_s for outage in outages if outage.ended_wall_s > problem.began_wall_s
+                )
+                found[key] = replace(condition, recorded_s=sum(lengths_s))
+        return found
 
     async def _share(self, events: tuple[PendingEvent, ...]) -> None:
         """Show this node's leader changes to the others, once, so that the failovers after the loss of a host make one message."""

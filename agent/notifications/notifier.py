@@ -97,10 +97,11 @@ class Notifier:
         if channel.every is not None and isinstance(transport, WebhookTransport):
             return HeartbeatSender(name, transport, channel.every, self._metrics, self._status, self._may_send_heartbeat)
         limit = RateLimit(channel.at_most.messages, channel.at_most.within)
-        make_outbox = partial(
-            Outbox, name, self._context.node, transport, limit, self._context.clock, self._metrics, self._context.directory
+        context = self._context
+        make_outbox = partial(Outbox, name, context.node, transport, limit, context.clock, self._metrics, context.directory)
+        dispatcher = ChannelDispatcher(
+            name, context.node, channel, link, context.clock, context.coordinator, make_outbox, context.read_outages
         )
-        dispatcher = ChannelDispatcher(name, self._context.node, channel, link, self._context.clock, self._context.coordinator, make_outbox)
         dispatcher.set_sent_log(self._sent_logs.get(name, VersionedLog()))
         return dispatcher
 

@@ -13,7 +13,14 @@ from functools import partial
 from actions.base import ActionTimeout, ActionTooLate
 from actions.endpoint import EndpointEvent, EndpointEventKind
 from agent.coordination.coordinator import Coordinator
-from agent.coordination.history import MIN_RECORDED_OUTAGE_S, HistoryEntry, HistoryReason, append, append_predecessor_steps
+from agent.coordination.history import (
+    MIN_RECORDED_OUTAGE_S,
+    HistoryEntry,
+    HistoryReason,
+    append,
+    append_last_commit,
+    append_predecessor_steps,
+)
 from agent.decision.command import (
     BootstrapGroup,
     CastVote,
@@ -52,17 +59,17 @@ from agent.decision.rules import CRASH_CAUSES
 from agent.decision.safeguards import exit_cause
 from agent.decision.situation import Situation
 from agent.decision.view import Intent, IntentKind, ServiceState, View, VipState, VipView
-from agent.reporting.events import EventLog
+from agent.reporting.events import EventLog, Scalar
 from agent.reporting.failover_timeline import FailoverTimeline
 from agent.reporting.group_watch import GroupWatch
 from agent.reporting.metrics import ActionOutcome, FailoverOutcome, Metrics
+from agent.reporting.outage_events import describe_loss, note_outage
 from agent.reporting.state_report import is_routine, state_report
 from agent.reporting.write_availability import WriteAvailability
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import QuorateError
 from agent.toolkit.instant import NANOSECONDS, Instant, observer_elapsed_s
 from agent.toolkit.polling import Polling
-from agent.toolkit.text import size_text
 
 COMMAND_EVENT_KINDS: Mapping[type[Command], EventKind] = {
     BootstrapGroup: EventKind.LEASE_TAKEN,
@@ -126,6 +133,15 @@ class CompletedPromotion:
     is_announced: bool = False
 
 
+@dataclass(frozen=True, slots=True)
+class LastCommit:
+    """The leader's position as of its clients' last commit, and the time of that, if it has seen one."""
+
+    epoch: int
+    lsn: int
+    wall_s: float | None
+
+
 class GroupReporter:
     """Observes one group's control loop."""
 
@@ -166,6 +182,7 @@ class GroupReporter:
         self._is_sync_set_bypassed = False
         self._kill_reason = ""
         """Why the leader's service was killed or has exited, until the service accepts writes again."""
+        self._last_commit: LastCommit | None = None
         self._timeline = FailoverTimeline()
         self._vips: tuple[VipView, ...] = ()
         self._is_coordinator_reachable: bool | None = None
@@ -201,6 +218,7 @@ class GroupReporter:
             self._start_history_write(handover[0], partial(append_predecessor_steps, self._coordinator, view.group.name, *handover))
         is_taking_over = writes.node == view.node and not (self._takeover is None and self._promoted is None)
         self._timeline.observe(view.lease, now, writes_resumed=writes.accepts_writes is True and not is_taking_over)
+        self._follow_commits(view)
         self._report_coordinator_change(view, now)
         self._report_vip_changes(view, now)
         if decision.situation is self._situation:
@@ -280,6 +298,26 @@ class GroupReporter:
             sentence = f"{kill_reason or self._outage_reason}{self.drill_note()}"
             entry = HistoryEntry(record.epoch, node, node, HistoryReason.BACK, *times, None, self._lost_bytes(view), sentence)
             self._start_history_write(entry.epoch, partial(append, self._coordinator, view.group.name, entry))
+            note_outage(self._audit, view.group.name, entry, is_loss_possible=bool(kill_reason) and _may_have_lost(entry, view))
+
+    def _follow_commits(self, view: View) -> None:
+        """Remember the leader's last commit, and add it to the history if the epoch ends although its clients were still writing."""
+        record = view.lease.record
+        last = self._last_commit
+        if last is not None and record is not None and record.epoch > last.epoch:
+            self._last_commit = None
+            if last.wall_s is not None and record.holder != view.node:
+                self._start_history_write(
+                    last.epoch, partial(append_last_commit, self._coordinator, view.group.name, last.epoch, last.wall_s)
+                )
+        service = view.service
+        if view.held_lease is None or service.committed_lsn is None or service.polled_at is None or record is None:
+            return
+        if last is None or last.epoch != record.epoch or view.intent(IntentKind.SWITCHOVER) is not None:
+            self._last_commit = LastCommit(record.epoch, service.committed_lsn, None) if record.holder == view.node else None
+        elif service.committed_lsn > last.lsn:
+            wall_s = self._clock.wall_s() - observer_elapsed_s(service.polled_at, self._clock.now())
+            self._last_commit = LastCommit(last.epoch, service.committed_lsn, wall_s - view.group.renew_s / 2)  # between two polls
 
     def _report_coordinator_change(self, view: View, now: Instant) -> None:
         """Record an event when the coordinator becomes unreachable, or reachable again.
@@ -389,11 +427,13 @@ class GroupReporter:
         entry = replace(promoted.entry, started_wall_s=wall_s - duration_s, ended_wall_s=wall_s, duration_s=duration_s)
         if is_served:
             self._metrics.downtime_ended(view.group.name, duration_s)
+            if entry.reason is not HistoryReason.FORMED:
+                note_outage(self._audit, view.group.name, entry, is_loss_possible=_may_have_lost(entry, view))
         elif is_due:
             entry = replace(entry, sentence=f"{entry.sentence}; the downtime had not ended by then")
         self._start_history_write(entry.epoch, partial(append, self._coordinator, view.group.name, entry))
         if is_due and not promoted.is_announced:
-            self._announce(promoted, entry)
+            self._announce(promoted, entry, view)
 
     def _count_leader_change(self, promoted: CompletedPromotion, view: View, start: Instant) -> HistoryEntry:
         """Count a leader change, and return its history entry without the times."""
@@ -420,7 +460,7 @@ class GroupReporter:
             moved_to=takeover.moved_to,
         )
 
-    def _announce(self, promoted: CompletedPromotion, entry: HistoryEntry) -> None:
+    def _announce(self, promoted: CompletedPromotion, entry: HistoryEntry, view: View) -> None:
         promoted.is_announced = True
         if entry.previous_leader not in (None, entry.leader):
             message = f"{entry.leader} replaced {entry.previous_leader} as the leader after {entry.duration_s:.1f} s of downtime"
@@ -428,8 +468,7 @@ class GroupReporter:
             message = f"{entry.leader} is the leader after {entry.duration_s:.1f} s of downtime"
         else:
             return
-        loss = f", with a loss of at least {size_text(entry.lost_bytes)}" if entry.lost_bytes else ""
-        fields = {"lost_bytes": entry.lost_bytes} if entry.lost_bytes else {}
+        loss, fields = describe_loss(entry.lost_bytes, is_possible=_may_have_lost(entry, view))
         self._note(EventKind.LEADER_CHANGED, f"{message}{loss} ({entry.sentence})", promoted.ended, entry.epoch, fields=fields)
 
     def _lost_bytes(self, view: View) -> int | None:
@@ -468,7 +507,7 @@ class GroupReporter:
         epoch: int | None = None,
         *,
         is_warning: bool = False,
-        fields: Mapping[str, int] | None = None,
+        fields: Mapping[str, Scalar] | None = None,
     ) -> None:
         view = self._view
         record = None if view is None else view.lease.record
@@ -481,6 +520,13 @@ class GroupReporter:
 def report_endpoint_event(audit: EventLog, group: str, event: EndpointEvent) -> None:
     """Record an event about a DNS record or proxy that points clients to the primary."""
     audit.note(ENDPOINT_EVENT_KINDS[event.kind], group, event.epoch, event.sentence, signpost=event.name)
+
+
+def _may_have_lost(entry: HistoryEntry, view: View) -> bool:
+    """Return whether acknowledged writes may be lost, although no loss was measured. A Postgres that restarts recovers its own."""
+    if entry.lost_bytes is not None or entry.reason is HistoryReason.SWITCHOVER:
+        return False
+    return view.group.engine == "redis" or (view.group.engine == "postgres" and entry.previous_leader != entry.leader)
 
 
 def _downtime_start(takeover: Takeover, service: WriteAvailability) -> Instant:

@@ -46,6 +46,7 @@ class GroupWatch:
         self._leader: str | None = None
         self._is_formed = False
         """Whether the group has served clients. The time before that is not downtime."""
+        self._leaderless_since: Instant | None = None
         self._sites: SiteWatch | None = None
         self._last_observed: tuple[Instant, LeaseRecord] | None = None
         self._stall: Stall | None = None
@@ -57,7 +58,7 @@ class GroupWatch:
         view = view_for_display(view, now)
         if record is not None and record.state is LeaseState.HELD:
             self._note_leader(view, record, now, wall_s)
-        observation = observe_writes(view, wait, now)
+        observation = self._without_lease(observe_writes(view, wait, now), view, now)
         unknown_since = self._note_stall(view, now)
         is_doubtful = self._stall is not None and may_be_delayed(self._stall, observation, view, now)
         if self._stall is not None and is_doubtful:
@@ -92,6 +93,20 @@ class GroupWatch:
             is_paused = record is not None and record.paused
             self.on_writes(known, view.group.renew_s, is_paused=is_paused, unknown_since=unknown_since, down_since=down_since)
         return self.writes
+
+    def _without_lease(self, observation: WriteObservation, view: View, now: Instant) -> WriteObservation:
+        """Take a lasting doubt for an outage if this node cannot read the lease of a group that has had one, as after a boot.
+
+        A leader that keeps serving without the coordinator contacts every node.
+        """
+        if observation.accepts_writes is not None or view.lease.record is not None or not view.highest_epoch:
+            self._leaderless_since = None
+            return observation
+        since = max((self._leaderless_since or now, *view.seen_writing.values()), key=lambda at: observer_elapsed_s(now, at))
+        self._leaderless_since = since
+        if observer_elapsed_s(since, now) < view.group.terms.ttl_s:
+            return observation
+        return WriteObservation(None, since, "no member is known to accept writes", accepts_writes=False)
 
     def _note_leader(self, view: View, record: LeaseRecord, now: Instant, wall_s: float) -> None:
         if self._leader not in (None, record.holder):

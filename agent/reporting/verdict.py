@@ -162,6 +162,8 @@ def _verdict(group: GroupStatus, writes: WritesStatus, local_node: str) -> Verdi
             return Verdict(
                 Level.BAD, headline, cause, Step(REMEDIES[writes.cause].format(node=writes.node), REMEDY_COMMANDS.get(writes.cause, ""))
             )
+        if Blocker.BLIND in group.blockers:  # it may be the only one that is cut off
+            headline += f", as far as {local_node} can see"
         return _outage_verdict(group, headline, cause, local_node)
     return _serving_verdict(group, writes, local_node)
 

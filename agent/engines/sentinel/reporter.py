@@ -14,6 +14,7 @@ from agent.decision.event_kind import EventKind
 from agent.engines.sentinel.rules import Verdict
 from agent.reporting.events import EventLog
 from agent.reporting.metrics import FailoverOutcome, Metrics
+from agent.reporting.outage_events import note_outage
 from agent.reporting.write_availability import WriteAvailability
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import QuorateError
@@ -64,10 +65,12 @@ class SentinelReporter:
         if self._replaced is not None and leader == self._node:
             self._metrics.downtime_ended(self._group, duration_s)
         if self._replaced is not None or (leader == self._node and duration_s >= MIN_RECORDED_OUTAGE_S):
-            self._record(leader, duration_s)
+            entry = self._record(leader, duration_s)
+            if leader == self._node:
+                note_outage(self._audit, self._group, entry)
         self._replaced = None
 
-    def _record(self, leader: str, duration_s: float) -> None:
+    def _record(self, leader: str, duration_s: float) -> HistoryEntry:
         wall_s = self._clock.wall_s()
         times = wall_s - duration_s, wall_s, duration_s
         reason = HistoryReason.BACK if self._replaced is None else HistoryReason.SENTINEL
@@ -76,6 +79,7 @@ class SentinelReporter:
         task = asyncio.create_task(self._write(entry), name="write history")
         self._write_tasks.add(task)
         task.add_done_callback(self._write_tasks.discard)
+        return entry
 
     async def _write(self, entry: HistoryEntry) -> None:
         try:

@@ -85,6 +85,12 @@ def test_pending_problem_is_sent_early_along_with_another_notification() -> None
     ]
 
 
+def test_outage_that_is_not_due_joins_only_another_outage() -> None:
+    other = replace(WRITE_OUTAGE, subject="cache")
+    assert stages_of(due_after({WRITE_OUTAGE: 6, WEB_FAILURE: 61})) == [("web", "began")]
+    assert stages_of(due_after({WRITE_OUTAGE: 6, other: 11})) == [("main", "began"), ("cache", "began")]
+
+
 def test_resolution_is_sent_by_the_node_that_sent_the_alert_unless_it_is_unreachable() -> None:
     resolved = replace(WRITE_OUTAGE, is_failing=False)
     mine, theirs = (NotifiedProblem(node, WALL_S - 100) for node in ("pg1", "pg2"))

@@ -11,6 +11,7 @@ import pytest
 import structlog
 
 from agent.configuration.loader import parse
+from agent.coordination.history import RecordedOutage
 from agent.coordination.local.coordinator import LocalCoordinator
 from agent.decision.event_kind import ConditionKind, EventKind
 from agent.notifications import dispatcher
@@ -68,6 +69,7 @@ class NodePair:
 
     clock: ShiftedClock
     nodes: tuple[Node, Node]
+    recorded: list[RecordedOutage]
 
     async def poll(
         self, condition: AlertCondition, after_s: float, reachable: frozenset[str] = ALL_NODES, *, is_connected: bool = True
@@ -91,6 +93,11 @@ async def pair(tmp_path: Path, request: pytest.FixtureRequest) -> AsyncIterator[
     ).notifications["ops"]
     clock = ShiftedClock()
     nodes = []
+    recorded: list[RecordedOutage] = []
+
+    async def read_outages(_group: str) -> list[RecordedOutage]:
+        return recorded
+
     store = await LocalCoordinator.open(tmp_path / "store.sqlite", clock)
     for name in sorted(ALL_NODES):
         coordinator = FaultyCoordinator(store)
@@ -102,8 +109,10 @@ async def pair(tmp_path: Path, request: pytest.FixtureRequest) -> AsyncIterator[
             outboxes.append(FakeOutbox(is_taken_over, settled))
             return cast("Outbox", outboxes[0])
 
-        nodes.append(Node(ChannelDispatcher("ops", name, channel, "", clock, coordinator, make_outbox), outboxes[0], coordinator))
-    yield NodePair(clock, (nodes[0], nodes[1]))
+        nodes.append(
+            Node(ChannelDispatcher("ops", name, channel, "", clock, coordinator, make_outbox, read_outages), outboxes[0], coordinator)
+        )
+    yield NodePair(clock, (nodes[0], nodes[1]), recorded)
     await store.close()
 
 
@@ -182,6 +191,32 @@ async def test_leader_change_with_a_loss_is_notified_although_its_outage_was(pai
     await pair.poll(UP, 0)
     await pair.poll(UP, 11)
     assert sorted(pair.sent_stages) == ["began", "happened", "over"]
+
+
+@pytest.mark.parametrize("pair", [{"events": ["group.no_writes"], "severity": "critical"}], indirect=True)
+@pytest.mark.parametrize(
+    ("downtime_s", "was_paged", "stages"), [(105.0, False, ["happened"]), (9.0, False, []), (105.0, True, ["began", "over"])]
+)
+async def test_outage_that_no_node_could_report_is_notified_when_it_has_ended(pair: NodePair, downtime_s, was_paged, stages) -> None:
+    if was_paged:
+        await pair.poll(DOWN, 0)
+        await pair.poll(DOWN, 11)
+    audit = EventLog(pair.clock, structlog.get_logger())
+    pair.nodes[1].dispatcher.on_event(audit.note(EventKind.OUTAGE_ENDED, "main", 3, "pg2 serves", downtime_s=downtime_s))
+    for after_s in (0, 4, 11):
+        await pair.poll(UP, after_s)
+    assert pair.sent_stages == stages
+
+
+async def test_resolution_has_the_length_from_the_history(pair: NodePair) -> None:
+    await pair.poll(DOWN, 0)
+    await pair.poll(DOWN, 11)
+    now_s = pair.clock.wall_s()
+    pair.recorded += [RecordedOutage(now_s - 500, now_s - 400, "earlier"), RecordedOutage(now_s - 83, now_s, "power cut")]
+    await pair.poll(UP, 0)
+    await pair.poll(UP, 11)
+    (last,) = (notice for node in pair.nodes for message in node.outbox.messages for notice in message.notices if notice.stage == "over")
+    assert last.sentence == f"{UP.resolved_text} after 83 s of downtime"
 
 
 async def test_event_from_before_the_channel_existed_is_not_notified(pair: NodePair) -> None:

@@ -9,7 +9,7 @@ from agent.coordination.reading import LONG_AGO_S
 from agent.daemon.status_service import complete_status
 from agent.decision.high_water_mark import HighWaterMark, TimedMark
 from agent.decision.lease import LeaseState, Position
-from agent.decision.view import ServiceState, ServiceView, View
+from agent.decision.view import LeaseView, ServiceState, ServiceView, View
 from agent.reporting.exposition import render
 from agent.reporting.group_watch import GroupWatch
 from agent.reporting.lag import MAX_SAMPLES
@@ -155,3 +155,15 @@ def test_a_primary_that_refuses_writes_is_critical_on_every_node(published: str,
     text = render(Metrics(), replace(document(), groups=(group,))).decode()
     assert 'quorate_group_writable{group="pg-main"} 0.0' in text
     assert re.findall(r'quorate_group_writes_refused\{cause="(\w+)",group="pg-main"\} 1.0', text) == [cause]
+
+
+@pytest.mark.parametrize(("highest_epoch", "is_contacted", "accepts_writes"), [(3, False, False), (3, True, None), (0, False, None)])
+def test_node_that_boots_without_its_coordinator_reports_an_outage(highest_epoch: int, is_contacted: bool, accepts_writes) -> None:
+    view = leading_view()
+    service = replace(view.service, state=ServiceState.STANDBY)
+    view = replace(view, lease=LeaseView(), held_lease=None, members={}, observation=None, service=service, highest_epoch=highest_epoch)
+    watch = GroupWatch()
+    assert watch.observe(view, None, NOW, WALL_S).accepts_writes is None
+    later = NOW.after(30)
+    writes = watch.observe(replace(view, seen_writing={"pg2": later.after(-1)} if is_contacted else {}), None, later, WALL_S + 30)
+    assert (writes.accepts_writes, writes.since) == (accepts_writes, NOW)

@@ -37,13 +37,12 @@ THOUSAND_KEYS_PER_SCALE = 14
 class BusyDriver(ABC):
     """Runs three members under one tool. Close `lab` afterwards."""
 
-    def __init__(self, contender: Contender, scale: int, *, has_webhook: bool) -> None:
+    def __init__(self, contender: Contender, scale: int) -> None:
         self.contender = contender
         self.scale = scale
         scenario = Scenario(
             engine=contender.service.engine,
             busy=Busy(scale=scale),
-            webhook=has_webhook,
             workload=Workload(wait_for=1) if contender.service is REDIS and contender.is_sync else Workload(),
             start=Start(leader=LEADER),
             coordinator=CoordinatorSpec(type=contender.coordinator),
@@ -220,5 +219,5 @@ DRIVERS: Mapping[Product, type[BusyDriver]] = {
 }
 
 
-def create_driver(contender: Contender, scale: int = Busy().scale, *, has_webhook: bool = False) -> BusyDriver:
-    return DRIVERS[contender.product](contender, scale, has_webhook=has_webhook)
+def create_driver(contender: Contender, scale: int = Busy().scale) -> BusyDriver:
+    return DRIVERS[contender.product](contender, scale)

@@ -106,7 +106,7 @@ def after_coordinator_s(lab: Lab, ledger: Sequence[measures.AcknowledgedRow], be
 
 def run_lab(contender: Contender, situations: Sequence[Situation], scale: int, logs: Path) -> Iterator[TroubleRun]:
     """Yield the result of each situation. The logs of the contender's last lab are kept."""
-    driver = create_driver(contender, scale, has_webhook=True)
+    driver = create_driver(contender, scale)
     with driver.lab:
         try:
             driver.start()

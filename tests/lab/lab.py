@@ -315,7 +315,7 @@ class Lab:
         addresses = {name: host.address for name, host in self.hosts.items()}
         keys = self.engine.config(self.members(), secrets)
         other_keys = {group.name: group.engine.config(group.members, secrets) for group in self.other_groups}
-        channels = self._start_pager() if self.scenario.has_webhook else {}
+        channels = self._start_pager()
         cloud = self._start_cloud()
         for name, host in self.hosts.items():
             paths = {"state": host.state_dir, "secrets": secrets, "backups": self.directory / BACKUPS_DIRECTORY}

@@ -1,4 +1,4 @@
-"""Asks the agents at the end of a run which outages they have recorded, and compares them with the client's."""
+"""Compares the client's outages with those that the agents have recorded and notified."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from typing import Any
 
 from tests.lab.group_file import API_PORT
 from tests.lab.lab import Lab
+from tests.lab.measurement import messages
 from tests.lab.measurement.downtime import Comparison, Period, client_gaps, compare, with_smart_shutdowns
 from tests.lab.measurement.measures import AcknowledgedRow
 from tests.lab.measurement.polling_connection import now_ns
@@ -54,6 +55,26 @@ def check_downtimes(reasons: DowntimeDiffers, downtimes: Downtimes) -> Iterator[
                 yield f"downtime at {each.start_s:g} s: {name} reports {each.reported_s:g} s, and the client had {each.client_s:g} s"
 
 
+def check_messages(lab: Lab, start_ns: int, end_ns: int, lost_rows: int | None) -> Iterator[str]:
+    """Yield each fault of the notifications so far. An outage that the agents cannot measure is excused here too."""
+    plan = lab.client.plan
+    rows = [*lab.client.ledger(), AcknowledgedRow(0, end_ns, end_ns)]
+    found = client_gaps(rows, lab.client.samples().late, plan.timeout_s + len(plan.targets) * plan.every_s)
+    gaps = with_smart_shutdowns(found, [at_ns / 1e9 for host in lab.members() for at_ns in host.smart_shutdowns_ns])
+    heard = [
+        messages.Heard(notification.at_ns / 1e9, *notice.split(), sentence)
+        for notification in lab.notifications()
+        for notice, subject, sentence in zip(notification.notices, notification.subjects, notification.sentences, strict=False)
+        if subject == GROUP and notification.at_ns > start_ns
+    ]
+    reasons = lab.scenario.downtime_differs
+    if not reasons.shorter:
+        yield from messages.unreported_outages(gaps, heard, [entry.at_ns / 1e9 for entry in lab.timeline], end_ns / 1e9)
+    if not reasons.longer:
+        yield from messages.false_outages(gaps, heard)
+    yield from messages.unreported_loss(lost_rows, heard)
+
+
 def _history(lab: Lab) -> list[Period] | None:
     entries = _ask(lab, f"history/{GROUP}")
     if entries is None:
@@ -63,7 +84,9 @@ def _history(lab: Lab) -> list[Period] | None:
 
 def _uptime(lab: Lab) -> list[Period] | None:
     report = _ask(lab, f"uptime?period=1d&name={GROUP}&outages=1000")
-    return None if report is None else [(outage["start_wall_s"], outage["start_wall_s"] + outage["down_s"]) for outage in report["outages"]]
+    if report is None:
+        return None
+    return [(row["start_wall_s"], row["start_wall_s"] + row["down_s"] + row.get("maintenance_s", 0)) for row in report["outages"]]
 
 
 def _ask(lab: Lab, path: str) -> Any:

@@ -20,7 +20,7 @@ from tests.lab.measurement.processes import TimelineEntry
 from tests.lab.measurement.status_recorder import reported_outage_s
 from tests.lab.network import LabFailed
 from tests.lab.other_groups import RunningGroup
-from tests.lab.reported_downtime import Downtimes, check_downtimes, read_downtimes
+from tests.lab.reported_downtime import Downtimes, check_downtimes, check_messages, read_downtimes
 from tests.lab.scenario import GROUP, TAIL_S, Expect, Scenario
 from tests.lab.steps import FENCING_FAULTS, Event, Step
 
@@ -29,6 +29,7 @@ BLIND_SHARE = 0.05
 """A sampler that is blind for longer than both BLIND_S_MAX and this share of the run may have missed something."""
 READ_BACK_TIMEOUT_S = 30.0
 REPORT_TIMEOUT_S = 10.0
+MESSAGE_TIMEOUT_S = 25.0
 POLL_INTERVAL_S = 0.25
 EVENT_TIMEOUT_S = 30.0
 """The run fails if the event that a step waits for takes longer than this."""
@@ -89,6 +90,7 @@ class Outcome:
     told_outage_s: float | None = None
     """The outage as the agents reported it while it lasted. It is measured only if an expectation uses it."""
     downtimes: Downtimes = field(default_factory=dict)
+    message_faults: list[str] = field(default_factory=list)
     alerts: list[str] = field(default_factory=list)
     alerted_after_s: float | None = None
     """The time from the last acknowledged write to the first critical alert."""
@@ -288,6 +290,7 @@ def _fill_outcome(lab: Lab, outcome: Outcome, start_ns: int, first_step_ns: int,
         outcome.alerts = sorted(lab.alert_recorder.fired)
         outcome.alerted_after_s = measures.alerted_after_s(ledger, lab.alert_recorder.fired.values())
     _fill_downtimes(lab, outcome, start_ns, stopped_ns)
+    _fill_message_faults(lab, outcome, start_ns, stopped_ns)
     outcome.timeline = build_timeline(lab, samples, start_ns)
     outcome.failed = [*timeouts, *lab.script_failures, *check_expectations(lab.scenario, outcome)]
     outcome.ok = not outcome.failed
@@ -300,6 +303,18 @@ def _fill_downtimes(lab: Lab, outcome: Outcome, start_ns: int, end_ns: int) -> N
         outcome.downtimes = read_downtimes(lab, start_ns, end_ns)
         if not any(check_downtimes(lab.scenario.downtime_differs, outcome.downtimes)) or now_ns() > deadline_ns:
             return
+        time.sleep(POLL_INTERVAL_S)
+
+
+def _fill_message_faults(lab: Lab, outcome: Outcome, start_ns: int, end_ns: int) -> None:
+    """Judge the notifications. That of a resolution comes only after the channel's delay."""
+
+    def are_correct() -> bool:
+        outcome.message_faults = list(check_messages(lab, start_ns, end_ns, outcome.acknowledged_lost))
+        return not outcome.message_faults
+
+    deadline_ns = now_ns() + int(MESSAGE_TIMEOUT_S * 1e9)
+    while not are_correct() and now_ns() < deadline_ns:
         time.sleep(POLL_INTERVAL_S)
 
 
@@ -395,6 +410,7 @@ def check_expectations(scenario: Scenario, outcome: Outcome) -> list[str]:
             failed.append(f"{figure}: {value:g}, at most {limit:g} expected")
     failed += _check_required_events(expect, outcome)
     failed += check_downtimes(scenario.downtime_differs, outcome.downtimes)
+    failed += outcome.message_faults
     for phase, limits in expect.phases.items():
         recovery_s = outcome.recoveries_s.get(phase)
         if limits.recovery_s_max is not None and (recovery_s is None or recovery_s > limits.recovery_s_max):

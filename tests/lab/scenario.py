@@ -207,8 +207,6 @@ class Scenario(StrictModel):
     busy: Busy | None = None
     backups: bool = False
     """Whether the group has a pgBackRest repository that all hosts share. A script creates the stanza with `quorate backup setup`."""
-    webhook: bool = False
-    """Whether the agents notify a webhook on the client's host, for a script's `notified`."""
     other_groups: dict[Name, OtherGroup] = Field(default_factory=dict)
     before: tuple[Script, ...] = ()
     workload: Workload = Workload()
@@ -277,10 +275,6 @@ class Scenario(StrictModel):
     def has_clock_steps(self) -> bool:
         """Whether the agents run under libfaketime."""
         return any(step.fault is Fault.CLOCK_STEP for step in self.steps)
-
-    @property
-    def has_webhook(self) -> bool:
-        return self.webhook or self.expect.notified_after_s_max is not None or self.expect.pages is not None
 
     @property
     def has_used_database(self) -> bool:

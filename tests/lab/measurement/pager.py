@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 import sys
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -32,6 +32,7 @@ class Notification:
     subjects: list[str]
     is_page: bool = False
     """Whether it reports the beginning of any critical problem."""
+    sentences: list[str] = field(default_factory=list)
 
 
 def read_notifications(file: Path) -> list[Notification]:
@@ -44,7 +45,16 @@ def from_agent(body: dict[str, Any]) -> Notification:
     is_outage = not critical.isdisjoint(OUTAGE_EVENTS)
     notices = [f"{notice['event']} {notice['stage']}" for notice in body["notices"]]
     subjects = [notice["subject"] for notice in body["notices"]]
-    return Notification(now_ns(), body["node"], body["text"], is_outage, notices, subjects, is_page=bool(critical))
+    return Notification(
+        now_ns(),
+        body["node"],
+        body["text"],
+        is_outage,
+        notices,
+        subjects,
+        bool(critical),
+        [notice["sentence"] for notice in body["notices"]],
+    )
 
 
 def from_alertmanager(body: dict[str, Any]) -> Notification:

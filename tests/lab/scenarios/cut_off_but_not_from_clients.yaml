@@ -8,5 +8,3 @@ steps:
   - {at: 7s, after: takeover, fault: heal}
 until: 9s
 expect: {writable_overlap_s_max: 0, leader_changes: 1, all_streaming: true}
-downtime_differs:
-  longer: The client still reaches the old primary, while the majority cannot and counts it as down.

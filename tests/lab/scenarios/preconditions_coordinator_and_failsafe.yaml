@@ -3,7 +3,6 @@ about: >-
   every node names what would defeat the next failover, until it is repaired. The first is notified once.
 start: {leader: h1, coordinator_leader: h2}
 group: {durability: sync, lease: {ttl: 20s, renew: 2s}}
-webhook: true
 workload: {every: 200ms}
 steps:
   - {at: 0s, host: h2, shell: 'eventually prints good status "verdict[''level'']"'}

@@ -4,7 +4,6 @@ about: >-
 engine: redis
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1, coordinator_leader: h3}
-webhook: true
 workload: {every: 200ms}
 steps:
   - {wait: 1s, host: h2, shell: "redis SAVE"}

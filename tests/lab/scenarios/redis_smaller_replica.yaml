@@ -3,7 +3,6 @@ about: >-
   candidate, it is promoted although it lacks a user, and keeps the finding until it is repaired.
 engine: redis
 start: {leader: h1}
-webhook: true
 settings: {maxmemory: 16mb, maxmemory-policy: allkeys-lru}
 group: {members: {h1: {priority: 110}, h2: {priority: 100}, h3: {priority: 90}}}
 workload: {every: 200ms, through: leader}

@@ -3,7 +3,6 @@ about: >-
   That must be notified too.
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1}
-webhook: true
 settings: {archive_mode: "on", archive_command: "false"}
 group: {durability: sync}
 workload: {every: 500ms, through: leader}

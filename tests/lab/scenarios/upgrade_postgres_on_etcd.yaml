@@ -5,7 +5,6 @@ about: >-
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 coordinator: {type: etcd}
 start: {leader: h1, coordinator_leader: h3}
-webhook: true
 group: {durability: sync, lease: {ttl: 10s}, vip: 192.0.2.100/24}
 database: fresh
 before:

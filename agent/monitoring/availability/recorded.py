@@ -26,14 +26,15 @@ def with_recorded_outages(spans: Sequence[Span], outages: Iterable[RecordedOutag
         parts = [clip(part, start_ms, end_ms) for part in _spans_of(outage) if part.start_ms < end_ms and part.end_ms > start_ms]
         if not parts:
             continue
-        from_ms, until_ms = parts[0].start_ms, parts[-1].end_ms
+        from_ms = parts[0].start_ms
+        until_ms = parts[-1].end_ms
         overlapping = [span for span in result if span.start_ms < until_ms and span.end_ms > from_ms]
         if any(span.state is None and not span.is_outage for span in overlapping):
             continue
         note = next((span.note for span in overlapping if span.is_outage), "")
         parts = [part._replace(note=note) if note and part.is_outage else part for part in parts]
-        before = [clip(span, span.start_ms, from_ms) for span in result if span.start_ms < from_ms]
-        after = [clip(span, until_ms, span.end_ms) for span in result if span.end_ms > until_ms]
+        before = [span if span.end_ms <= from_ms else clip(span, span.start_ms, from_ms) for span in result if span.start_ms < from_ms]
+        after = [span if span.start_ms >= until_ms else clip(span, until_ms, span.end_ms) for span in result if span.end_ms > until_ms]
         if before and before[-1].end_ms == from_ms and before[-1].cause != RECORDED:
             before[-1] = _as_served(before[-1], MAX_DIFFERENCE_MS)
         if after and after[0].start_ms == until_ms and after[0].end_ms < end_ms:
@@ -44,7 +45,8 @@ def with_recorded_outages(spans: Sequence[Span], outages: Iterable[RecordedOutag
 
 def _spans_of(outage: RecordedOutage) -> Iterator[Span]:
     """Yield the part that is maintenance, and the rest."""
-    start_ms, end_ms = round(1000 * outage.started_wall_s), round(1000 * outage.ended_wall_s)
+    start_ms = round(1000 * outage.started_wall_s)
+    end_ms = round(1000 * outage.ended_wall_s)
     resumed_ms = max(start_ms, round(1000 * min(outage.paused_until_wall_s, outage.ended_wall_s)))
     if resumed_ms > start_ms:
         yield span_of(State.MAINTENANCE, start_ms, resumed_ms, RECORDED, outage.sentence)

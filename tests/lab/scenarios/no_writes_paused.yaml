@@ -7,5 +7,3 @@ steps:
   - {after: alert, host: h3, shell: "quorate resume main"}
 until: takeover
 expect: {acknowledged_lost_max: 0, writable_overlap_s_max: 0, all_streaming: true, critical_alerts: [QuorateNoWrites]}
-downtime_differs:
-  shorter_in_uptime: The outage begins during a pause, which counts as maintenance.

@@ -9,7 +9,7 @@ from pathlib import Path
 from agent.cli.options import echo, echo_stderr
 from agent.setup.assembly import read_answers
 from agent.setup.compose import transitions
-from agent.setup.compose.adoption import prepare
+from agent.setup.compose.adoption import prepare, reset_roles
 from agent.setup.compose.catalogue import draft_checks
 from agent.setup.compose.command import DockerError
 from agent.setup.compose.draft import StackDraft, docker_checks, read_checks
@@ -82,7 +82,14 @@ def _update_group(project: Project, draft: StackDraft, output: Path, answers: Ke
         if project.is_resolved:
             create_lasting_volumes(project, adoption)
             transitions.remove_unused_programs(project)
+        if apply:
+            reset_roles(project, adoption, _passwords(files))
+            echo(f"set the passwords and privileges of the roles {', '.join(ROLES.values())}")
         _monitor(project, draft, files, has_group=True)
+
+
+def _passwords(files: StackFiles) -> dict[str, str]:
+    return {key: files.secrets[f"{key}.password"] for key in ROLES}
 
 
 def _monitor(project: Project, draft: StackDraft, files: StackFiles, *, has_group: bool) -> None:
@@ -123,7 +130,7 @@ def _add_group(project: Project, draft: StackDraft, output: Path, answers: Keys,
         echo(NOTHING_CHANGED)
         return
     _rehearse(project, files, adoption)
-    for line in prepare(project, inspection, {key: files.secrets[f"{key}.password"] for key in ROLES}):
+    for line in prepare(project, inspection, _passwords(files)):
         echo(line)
     try:
         _start_group(project, files, adoption)
@@ -147,6 +154,8 @@ def _print_plan(inspection: Inspection) -> None:
         echo(f"  These replication slots are kept on both members: {', '.join(adoption.kept_slots)}.")
     if inspection.logical_slots:
         echo(f"  A failover loses these logical slots (see docs/postgres.md#logical-replication): {', '.join(inspection.logical_slots)}.")
+    if inspection.has_unreadable_archive:
+        echo("  Set restore_command too. Without it, a failover can leave a gap in the WAL archive, or archive a file twice.")
     echo("  All containers run on this host. The group survives the loss of a container, but not of the host or its disk.")
 
 
@@ -176,9 +185,13 @@ def _rehearse(project: Project, files: StackFiles, adoption: Adoption) -> None:
 
 def _start_group(project: Project, files: StackFiles, adoption: Adoption) -> None:
     write_adoption(files.output, adoption)
-    transitions.remove_sidecars(project, adoption)
-    _write(files)
-    transitions.start_group(project, adoption, echo_stderr)
+    try:
+        transitions.remove_sidecars(project, adoption)
+        _write(files)
+        transitions.start_group(project, adoption, echo_stderr)
+    except KeyboardInterrupt:
+        echo_stderr(f"interrupted; {adoption.service} may be stopped until you repeat this command")
+        raise
     write_adoption(files.output, replace(adoption, is_joining=False))
     echo(f"{adoption.service} is a failover group, and accepts writes. It can fail over once this command reports it healthy:")
     echo(f"{project.files.command_text} exec {SIDECAR} quorate status {adoption.group}")

@@ -18,7 +18,7 @@ _SAVE_FILE = 'umask 077 && cat > "$1.new" && sync && mv "$1.new" "$1"'
 def prepare(project: Project, inspection: Inspection, passwords: Mapping[str, str]) -> Iterator[str]:
     """Create the roles, pg_hba.conf entries and settings without a restart, and yield a message for each. It can be repeated."""
     adoption = inspection.adoption
-    container = Container(project.files.original_options, adoption.service, adoption.superuser)
+    container = Container(project.files.original_options, adoption.service, adoption.superuser, adoption.port)
     create_roles(container, passwords)
     yield f"created the roles {', '.join(ROLES.values())}"
     roles = [postgres_roles.Role(user, Path(), postgres_roles.PRIVILEGES[key][0]) for key, user in ROLES.items()]
@@ -42,6 +42,11 @@ def create_roles(container: Container, passwords: Mapping[str, str]) -> None:
             advice = f"Write that password to secrets/{key}.password beside quorate.yaml, and run this command again"
             raise AdoptionRefused(f"role {user} already has a different password, which other clients may use. {advice}")
     container.sql(_role_script(passwords))
+
+
+def reset_roles(project: Project, adoption: Adoption, passwords: Mapping[str, str]) -> None:
+    """Give the roles of a running group their passwords and privileges again, as after the restore of a dump. Raises DockerError."""
+    Container(project.files.combined_options, adoption.service, adoption.superuser, adoption.port).sql(_role_script(passwords))
 
 
 def _role_script(passwords: Mapping[str, str]) -> str:

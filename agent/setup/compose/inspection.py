@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ipaddress
 import json
+import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
@@ -55,6 +56,8 @@ class Inspection:
     needs_hints: bool
     """pg_rewind needs wal_log_hints, and it is off."""
     logical_slots: tuple[str, ...]
+    has_unreadable_archive: bool
+    """It archives its WAL, and has no restore_command with which the agent could see what the archive has."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,12 +68,13 @@ class Container:
     """Those that select the project's files."""
     service: str
     superuser: str
+    port: int | None = None
 
     def run(self, *command: str, stdin: str = "", user: str = "") -> str:
         return run_compose(self.options, "exec", "-T", *(("--user", user) if user else ()), self.service, *command, stdin=stdin)
 
-    def sql(self, script: str, port: int | None = None) -> str:
-        options = ("-v", "ON_ERROR_STOP=1", "-U", self.superuser, "-d", "postgres", *(() if port is None else ("-p", str(port))))
+    def sql(self, script: str) -> str:
+        options = ("-v", "ON_ERROR_STOP=1", "-U", self.superuser, "-d", "postgres", *(() if self.port is None else ("-p", str(self.port))))
         return self.run("psql", "-XAtqw", *options, stdin=f"{setup_sql(WRITING, 0)};\n{script}").strip()
 
     def answers(self, test: str, *arguments: str) -> bool:
@@ -98,6 +102,7 @@ def inspect(project: Project, name: str, coordinator: str = "consul") -> Inspect
     try:
         if not container.answers("[ -e /etc/debian_version ]"):
             raise AdoptionRefused(f"{name} cannot become a failover group: {NOT_DEBIAN}. Nothing was changed")
+        container = _with_own_login(container)
         facts = json.loads(container.sql(_FACTS_QUERY))
         data_dir = facts["settings"]["data_directory"]
         uid, gid = container.run("stat", "-c", "%u %g", f"{data_dir}/postmaster.pid").split()
@@ -120,7 +125,15 @@ def inspect(project: Project, name: str, coordinator: str = "consul") -> Inspect
     if obstacles:
         raise AdoptionRefused(f"{name} cannot become a failover group: {'; '.join(obstacles)}. Nothing was changed")
     needs_hints = settings["data_checksums"] == settings["wal_log_hints"] == "off"
-    return Inspection(adoption, facts["size"], needs_hints, tuple(facts["logical_slots"]))
+    has_unreadable_archive = settings["archive_mode"] != "off" and not settings["restore_command"]
+    return Inspection(adoption, facts["size"], needs_hints, tuple(facts["logical_slots"]), has_unreadable_archive)
+
+
+def _with_own_login(container: Container) -> Container:
+    """Return it with the port of its socket, and with the superuser's name if that is in a file, which only the container may have."""
+    user = container.run("sh", "-c", 'cat "${POSTGRES_USER_FILE:-/dev/null}"').strip()
+    ports = re.findall(r"(?m)^\.s\.PGSQL\.([0-9]+)$", container.run("ls", "-A", f"{SOCKET_DIRS[1]}/"))
+    return replace(container, superuser=user or container.superuser, port=int(ports[0]) if len(ports) == 1 else None)
 
 
 def inspect_older_group(project: Project, adoption: Adoption) -> Adoption:
@@ -128,9 +141,9 @@ def inspect_older_group(project: Project, adoption: Adoption) -> Adoption:
     options = project.files.combined_options
     running = run_compose(options, "ps", "--services", "--status", "running").split()
     names = [name for name in adoption.members if name in running] or [adoption.service]  # the group may never have been started
-    containers = [Container(options, name, adoption.superuser) for name in names]
+    containers = [Container(options, name, adoption.superuser, adoption.port) for name in names]
     try:
-        facts = [json.loads(container.sql(_FACTS_QUERY, adoption.port)) for container in containers]
+        facts = [json.loads(container.sql(_FACTS_QUERY)) for container in containers]
     except DockerError as error:
         raise AdoptionRefused(f"cannot inspect the group: {error}. Start it with `{project.files.command_text} up -d`") from None
     if not containers[0].answers("[ -e /etc/debian_version ]"):

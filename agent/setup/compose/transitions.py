@@ -86,7 +86,7 @@ def stop_group(project: Project, adoption: Adoption, report: Callable[[str], Non
         agent.run("quorate", "pause", adoption.group, "--yes", "--reason", "the group is being removed")
     report(f"stopping {adoption.service} and {second}")
     _stop(others)
-    if Container(options, first, adoption.superuser).sql("SELECT pg_is_in_recovery()", adoption.port) != "f":
+    if Container(options, first, adoption.superuser, adoption.port).sql("SELECT pg_is_in_recovery()") != "f":
         restart = f"{project.files.command_text} up -d"
         raise AdoptionRefused(f"{first} is not the primary. Run `{restart}` and `quorate resume {adoption.group}`, then try again")
 
@@ -136,11 +136,11 @@ def _up(project: Project, *services: str) -> None:
 
 
 def _wait_for_writes(project: Project, adoption: Adoption) -> None:
-    container = Container(project.files.combined_options, adoption.service, adoption.superuser)
+    container = Container(project.files.combined_options, adoption.service, adoption.superuser, adoption.port)
     reason = ""
     for _ in Polling(WRITES_TIMEOUT_S, POLL_INTERVAL_S):
         try:
-            container.sql("SELECT pg_current_xact_id()", adoption.port)
+            container.sql("SELECT pg_current_xact_id()")
         except DockerError as error:
             reason = str(error)
         else:

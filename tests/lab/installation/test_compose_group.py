@@ -158,6 +158,23 @@ def test_writes_resume_without_a_command(stack: ShopStack) -> None:
     assert stack.shell("docker compose exec -T db-2 printenv UPDATED") == "yes"
 
 
+def test_other_port_and_a_user_in_a_secret_are_found_and_roles_are_repaired(stack: ShopStack) -> None:
+    database = stack.services["db"]
+    database |= {"command": "postgres -p 5433", "healthcheck": {"test": "pg_isready -h 127.0.0.1 -p 5433", "interval": "2s"}}
+    stack.services["backend"]["environment"] = CLIENT["environment"] | {"PGPORT": "5433"}
+    stack.start()
+    database["environment"] = {"POSTGRES_USER_FILE": "/tmp/user", "POSTGRES_PASSWORD": "example1"}
+    database["entrypoint"] = ["sh", "-c", 'echo shop > /tmp/user; exec docker-entrypoint.sh "$$@"', "-"]
+    stack.save()
+    stack.shell("docker compose up -d")
+    stack.follow("Add failover")
+    stack.shell("docker compose exec -T backend psql -c \"ALTER ROLE quorate_replication PASSWORD 'from a dump'\"")
+    stack.shell("quorate init --from compose.yaml --apply; docker compose restart db-2")
+    stack.wait_until_healthy()
+    switch_over(stack, "db-2")
+    stack.assert_no_row_is_lost()
+
+
 def test_newest_image_with_its_own_entry_point(stack: ShopStack) -> None:
     image = make_postgres_image(stack.docker, 18)
     prepare = 'echo prepared > /tmp/note && export REGION=east && exec docker-entrypoint.sh \\"$@\\"'

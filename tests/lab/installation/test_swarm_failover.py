@@ -61,8 +61,9 @@ class Swarm:
         awaited = NAMES if is_back else clients
         eventually(lambda: all(self.rows("orders", name)[-1:] > [(now_wall_s + 1,)] for name in awaited), 180, f"writes after {event}")
         acknowledged = {identity for _, _, identity in self.rows("orders")}
-        primary = self.hosts[max(NAMES, key=lambda name: self.rows("probes", name)[-1:])]
-        assert acknowledged <= set(retry_until_output(primary, f"{IN_MEMBER} psql -U postgres -Atc 'TABLE orders' shop").split())
+        login = f"-e PGPASSWORD=$(cat {self.directory}/secrets/admin.password) -e PGCONNECT_TIMEOUT=2"
+        query = f"timeout 20 docker exec {login} $(docker ps -qf name=client) psql -h db -U postgres -Atc 'TABLE orders' shop"
+        assert acknowledged <= set(self.on_any(query, without).split())
         timelines = [timeline for _, timeline, _ in self.rows("probes")]
         assert timelines == sorted(timelines), "a former primary has accepted a write after its successor"
         gaps_s = [later[0] - row[0] for name in clients for row, later in pairwise(self.rows("orders", name)) if later[0] > since_wall_s]

@@ -7,8 +7,9 @@ from __future__ import annotations
 
 from agent.decision.preconditions import CLIENT_ROUTE
 from agent.decision.view import RefusalCause, VipState
+from agent.reporting.remedies import filled, remedies
 from agent.reporting.status import GroupStatus, Role
-from agent.reporting.verdict import REMEDIES, REMEDY_COMMANDS, serving_phrase
+from agent.reporting.verdict import serving_phrase
 
 VERIFY_TIMEOUT_S = 60.0
 """How long a command waits, after its own steps, until clients can use the group."""
@@ -48,8 +49,8 @@ def _reports_no_standby(group: GroupStatus) -> bool:
 
 
 def _strict_mode_problem(group: GroupStatus) -> str:
-    cause = RefusalCause.NO_STANDBY
-    remedy = f"{REMEDIES[cause].format(node=group.leader)}: {REMEDY_COMMANDS[cause]}"
+    step = filled(remedies(in_container=group.in_container).no_standby, node=str(group.leader))
+    remedy = ": ".join(filter(None, (step.words, step.command)))
     return f"commits wait for a synchronous standby, because sync_timeout is never (strict mode). {remedy}"
 
 

@@ -7,9 +7,8 @@ from __future__ import annotations
 
 from agent.decision.preconditions import CLIENT_ROUTE
 from agent.decision.view import RefusalCause, VipState
-from agent.reporting.remedies import filled, remedies
 from agent.reporting.status import GroupStatus, Role
-from agent.reporting.verdict import serving_phrase
+from agent.reporting.verdict import no_standby_step, serving_phrase
 
 VERIFY_TIMEOUT_S = 60.0
 """How long a command waits, after its own steps, until clients can use the group."""
@@ -49,7 +48,7 @@ def _reports_no_standby(group: GroupStatus) -> bool:
 
 
 def _strict_mode_problem(group: GroupStatus) -> str:
-    step = filled(remedies(in_container=group.in_container).no_standby, node=str(group.leader))
+    step = no_standby_step(group, str(group.leader))
     remedy = ": ".join(filter(None, (step.words, step.command)))
     return f"commits wait for a synchronous standby, because sync_timeout is never (strict mode). {remedy}"
 

@@ -121,6 +121,11 @@ def _with_advice(verdict: Verdict, group: GroupStatus, local_node: str, advice: 
     return replace(verdict, step=step)
 
 
+def no_standby_step(group: GroupStatus, leader: str) -> Step:
+    """Return what to do when commits wait in strict mode."""
+    return filled(remedies(in_container=group.in_container).no_standby, node=leader)
+
+
 def serving_phrase(group: GroupStatus) -> str:
     return "is serving" if group.engine == "service" else "accepts writes"
 
@@ -157,7 +162,7 @@ def _verdict(group: GroupStatus, writes: WritesStatus, local_node: str) -> Verdi
     if not writes.taken:
         headline = f"{group.name}: {outage} for {format_elapsed(writes.for_s)}"
         if writes.cause == RefusalCause.NO_STANDBY:
-            return Verdict(Level.BAD, headline, cause, filled(remedies(in_container=group.in_container).no_standby, node=str(writes.node)))
+            return Verdict(Level.BAD, headline, cause, no_standby_step(group, str(writes.node)))
         if writes.cause in REMEDIES:
             return Verdict(
                 Level.BAD, headline, cause, Step(REMEDIES[writes.cause].format(node=writes.node), REMEDY_COMMANDS.get(writes.cause, ""))

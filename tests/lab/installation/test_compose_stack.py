@@ -70,7 +70,7 @@ class Stack:
 
 @pytest.fixture(scope="module")
 def stack() -> Iterator[Stack]:
-    with docker_host() as docker:
+    with docker_host(in_memory=True) as docker:
         make_rollout_images(docker)
         docker.shell("docker tag debian-tree redis:7")
         stack = Stack(docker, docker.config_dir / "shop")
@@ -98,14 +98,14 @@ def test_each_ordinary_outage_notifies_with_the_name_of_its_check(stack: Stack) 
 
     stack.write_certificate(days_left=-1)
     stack.shell("docker compose restart proxy; docker compose exec -T worker touch /tmp/poison")
-    stack.shell("mount -o remount,size=$(($(df -B1 --output=used /run | tail -1) * 100 / 94)) /run")  # Docker's disk
+    stack.shell("mount -o remount,size=$(($(df -B1 --output=used ../data | tail -1) * 100 / 94)) ../data")  # Docker's disk
     eventually(lambda: "docker-disk" in stack.notified("fair") and len(stack.notified("bad")) >= 2, 360, "the webhook has all three")
     assert stack.notified("bad") == {CERTIFICATE, "worker"}
     outages = json.loads(stack.shell("docker compose exec -T quorate quorate uptime --outages -o json"))["outages"]
     assert {(CERTIFICATE, "certificate_expired"), ("worker", "crash_loop")} <= {(row["name"], row["cause"]) for row in outages}
 
     stack.write_certificate(days_left=60)
-    stack.shell("mount -o remount,size=50% /run; docker compose restart proxy; docker compose up -d --force-recreate worker")
+    stack.shell("mount -o remount,size=50% ../data; docker compose restart proxy; docker compose up -d --force-recreate worker")
     eventually(lambda: stack.statuses() == expected, 360, "all three are repaired")
     (stack.directory / "pages").write_text("", encoding="utf-8")
     stack.shell(f"docker compose kill {' '.join(SERVICES)}")

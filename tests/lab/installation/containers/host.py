@@ -94,21 +94,23 @@ def retry_until_output(docker: DockerHost, script: str) -> str:
 
 
 @contextmanager
-def docker_host() -> Iterator[DockerHost]:
-    with high_cpu_share(), Network() as network, docker_engine(network, "docker", 2) as docker:
+def docker_host(*, in_memory: bool = False) -> Iterator[DockerHost]:
+    with high_cpu_share(), Network() as network, docker_engine(network, "docker", 2, in_memory=in_memory) as docker:
         docker.host.namespaces.ip("addr flush dev eth0")  # the containers' network has these addresses
         make_images(docker)
         yield docker
 
 
 @contextmanager
-def docker_engine(network: Network, name: str, number: int) -> Iterator[DockerHost]:
-    """Add a host with a Docker Engine that has no images."""
+def docker_engine(network: Network, name: str, number: int, *, in_memory: bool = False) -> Iterator[DockerHost]:
+    """Add a host with a Docker Engine that has no images. With `in_memory`, its disk can be resized, and survives no reboot."""
     host = network.add(name, number)
     directory = network.directory / f"{name}-cli"
     (directory / "cli-plugins").mkdir(parents=True)
     (directory / "cli-plugins" / "docker-compose").symlink_to(require_part("Compose"))
     docker = DockerHost(host, directory)
+    if in_memory:
+        docker.shell(f"mkdir {directory}/data; mount -t tmpfs none {directory}/data")
     try:
         docker.start_docker()
         yield docker

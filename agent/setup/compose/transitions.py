@@ -43,9 +43,7 @@ def rehearse(project: Project, adoption: Adoption, files: StackFiles) -> None:
 
 def remove_sidecars(project: Project, adoption: Adoption) -> None:
     """Remove the additional containers of a group that has sidecars, which stops its servers cleanly."""
-    if containers := _containers(project, adoption.retired_services):
-        _stop(containers)
-        run_docker("rm", *containers)
+    _remove(project, adoption.retired_services)
 
 
 def start_group(project: Project, adoption: Adoption, report: Callable[[str], None]) -> None:
@@ -54,7 +52,7 @@ def start_group(project: Project, adoption: Adoption, report: Callable[[str], No
     _up(project, *adoption.servers, SIDECAR)
     _up(project, "--no-start", *adoption.members)
     report(f"restarting {adoption.service} as a group")
-    _stop(_containers(project, (adoption.service,)))
+    _stop(project, (adoption.service,))
     _run_on_data(project, adoption, "adopt", f"{adoption.uid}:{adoption.gid}")
     _up(project, *adoption.members)
     _up(project, adoption.service)
@@ -72,9 +70,9 @@ def stop_group(project: Project, adoption: Adoption, report: Callable[[str], Non
     """Stop all but the first member, which is then the primary, so that the original volume has all data. Raises QuorateError."""
     options = project.files.combined_options
     first, second = adoption.members
-    others = _containers(project, (adoption.service, adoption.retired_services[1], second))
+    second_services = (adoption.retired_services[1], second)  # with its sidecar, in an older group
     if not _second_has_data(project, adoption):  # the group may be unable to start, and nothing can be lost
-        _stop(_containers(project, (adoption.retired_services[1], second)))
+        _stop(project, second_services)
         return
     agent = Container(options, SIDECAR, adoption.superuser)
     status = json.loads(agent.run("quorate", "status", adoption.group, "--output", "json"))
@@ -85,7 +83,7 @@ def stop_group(project: Project, adoption: Adoption, report: Callable[[str], Non
     if not status["paused"]:
         agent.run("quorate", "pause", adoption.group, "--yes", "--reason", "the group is being removed")
     report(f"stopping {adoption.service} and {second}")
-    _stop(others)
+    _stop(project, (adoption.service, *second_services))
     if Container(options, first, adoption.superuser, adoption.port).sql("SELECT pg_is_in_recovery()") != "f":
         restart = f"{project.files.command_text} up -d"
         raise AdoptionRefused(f"{first} is not the primary. Run `{restart}` and `quorate resume {adoption.group}`, then try again")
@@ -94,9 +92,7 @@ def stop_group(project: Project, adoption: Adoption, report: Callable[[str], Non
 def release_data(project: Project, adoption: Adoption) -> None:
     """Remove what is left of the group, and put the first member's data where the image expects it."""
     for services in (adoption.retired_services, adoption.members, (SIDECAR, *adoption.servers)):
-        if containers := _containers(project, services):
-            _stop(containers)
-            run_docker("rm", *containers)
+        _remove(project, services)
     _run_on_data(project, adoption, "release")
 
 
@@ -126,9 +122,16 @@ def _containers(project: Project, services: Iterable[str]) -> list[str]:
     return [line for name in services for line in run_docker(*command, f"{label}.service={name}").split()]
 
 
-def _stop(containers: list[str]) -> None:
-    if containers:
+def _stop(project: Project, services: Iterable[str]) -> list[str]:
+    """Stop the containers of these services, and return them."""
+    if containers := _containers(project, services):
         run_docker("stop", "-t", str(STOP_TIMEOUT_S), *containers, timeout_s=2 * STOP_TIMEOUT_S)
+    return containers
+
+
+def _remove(project: Project, services: Iterable[str]) -> None:
+    if containers := _stop(project, services):
+        run_docker("rm", *containers)
 
 
 def _up(project: Project, *services: str) -> None:

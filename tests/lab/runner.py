@@ -307,7 +307,7 @@ def _fill_downtimes(lab: Lab, outcome: Outcome, start_ns: int, end_ns: int) -> N
 
 
 def _fill_message_faults(lab: Lab, outcome: Outcome, start_ns: int, end_ns: int) -> None:
-    """Judge the notifications. That of a resolution comes only after the channel's delay."""
+    """Check the notifications. That of a resolution comes only after the channel's delay."""
 
     def are_correct() -> bool:
         outcome.message_faults = list(check_messages(lab, start_ns, end_ns, outcome.acknowledged_lost))

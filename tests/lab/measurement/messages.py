@@ -1,4 +1,4 @@
-"""Judges the notifications about a group by what its client had. Times are CLOCK_BOOTTIME in seconds."""
+"""Compares the notifications about a group with what its client had. Times are CLOCK_BOOTTIME in seconds."""
 
 from __future__ import annotations
 

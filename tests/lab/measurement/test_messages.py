@@ -1,4 +1,4 @@
-"""Tests the judgement of notifications on recorded situations."""
+"""Tests the comparison of notifications with recorded outages."""
 
 from __future__ import annotations
 

@@ -26,6 +26,7 @@ defaults
     mode tcp
     option tcpka
     timeout connect 2s
+    retries 0  # a retry would keep the client on a dead server after another has been promoted
     timeout client 24d
     timeout server 24d
     default-server on-marked-down shutdown-sessions

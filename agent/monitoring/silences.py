@@ -43,6 +43,8 @@ class Silences:
         self._window_starts: dict[str, tuple[float, float]] = {}
         """The latest and the next start of each window. They are cached, because evaluating a cron expression is slow."""
         self._stored: tuple[StoredSilence, ...] = ()
+        self._has_written = False
+        """Whether this node has changed the silences since the last snapshot. The next one may have been read before that."""
         self._is_single_node = True
         self._task: asyncio.Task[None] | None = None
 
@@ -103,6 +105,7 @@ class Silences:
                 raise RequestRefused(f"there are already {MAX_SILENCES} silences; end one, or name several checks in one command")
             if isinstance(await self._coordinator.transact((write_operation(silences, index),), TIMEOUT_S), Committed):
                 self._stored = silences
+                self._has_written = True
                 return
         raise CoordinationError("the silences are being changed concurrently; try again")
 
@@ -111,6 +114,9 @@ class Silences:
         await watch(self._coordinator, KEY, self._on_snapshot, warning, timeout_s=WATCH_TIMEOUT_S)
 
     async def _on_snapshot(self, snapshot: Snapshot) -> Then:
+        if self._has_written:
+            self._has_written = False
+            return Then.READ
         self._stored = parse_silences(snapshot)[0]
         if self._is_single_node:  # no other node writes the key
             return Then.STOP

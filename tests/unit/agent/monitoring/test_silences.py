@@ -11,6 +11,8 @@ import structlog
 
 from agent.configuration.loader import parse
 from agent.coordination.local.coordinator import LocalCoordinator
+from agent.coordination.silences import KEY
+from agent.coordination.watch import Then
 from agent.monitoring.silences import MAX_SILENCES, Silences
 from agent.reporting.events import EventLog
 from agent.toolkit.errors import ConfigurationError, RequestRefused
@@ -89,3 +91,10 @@ def test_bad_window_label_or_heartbeat_is_reported_with_its_line(addition: str, 
     with pytest.raises(ConfigurationError) as error:
         parse(f"checks:\n  web: {{type: tcp, address: 'web:1'}}\n{addition}\n", "f", {})
     assert [problem[: len(location)] for problem in error.value.problems] == [location]
+
+
+async def test_read_that_began_before_a_silence_does_not_end_it(silences: Silences) -> None:
+    before = await silences._coordinator.read(KEY, 5)
+    await silences.start(["web-1"], 60, "anna", "")
+    assert await silences._on_snapshot(before) is Then.READ
+    assert silenced(silences) == ["web-1"]

@@ -12,7 +12,7 @@ from itertools import zip_longest
 
 from agent.coordination.coordinator import Coordinator
 from agent.coordination.values import decode, encode
-from agent.decision.lease import history_key
+from agent.decision.lease import history_key, history_prefix
 from agent.decision.transaction import Operation, Verb
 from agent.toolkit.errors import CoordinationError
 
@@ -21,7 +21,6 @@ MAX_ENTRIES = 1000
 MIN_RECORDED_OUTAGE_S = 1.0
 """A shorter write outage without a leader change is not written to the history."""
 DELETE_BATCH_SIZE = 60
-EPOCH_DIGITS = 10
 VACATED = "vacated"
 """The step that both the old and the new leader record: the release of the lease."""
 PREDECESSOR_SUFFIX = "-before"
@@ -97,6 +96,8 @@ class HistoryEntry:
     """The steps that led to this leader, in chronological order. Empty if they are unknown."""
     moved_to: str = ""
     """The site to whose own coordinator a switchover took the lease. Such a switchover skips epochs, as a recovery does."""
+    served_s: float = 0.0
+    """For how long before `started_wall_s` the other nodes saw an outage, although the previous leader's clients were committing."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,6 +123,8 @@ class RecordedOutage:
     ended_wall_s: float
     sentence: str
     paused_until_wall_s: float = 0.0
+    served_s: float = 0.0
+    """As in HistoryEntry."""
 
 
 OutageReader = Callable[[str], Awaitable[Sequence[RecordedOutage] | None]]
@@ -137,7 +140,7 @@ async def append(coordinator: Coordinator, group: str, entry: HistoryEntry, time
     write = Operation(Verb.SET, f"{history_key(group, entry.epoch)}{suffix}", value=encode(entry))
     await coordinator.transact((write,), timeout_s)
     with contextlib.suppress(CoordinationError):  # the entry is stored, and the next append retries the cleanup
-        snapshot = await coordinator.read(_history_prefix(group), timeout_s)
+        snapshot = await coordinator.read(history_prefix(group), timeout_s)
         surplus = sorted(snapshot.entries)[:-MAX_ENTRIES][:DELETE_BATCH_SIZE]
         if surplus:
             await coordinator.transact(
@@ -163,9 +166,17 @@ async def append_last_commit(coordinator: Coordinator, group: str, epoch: int, w
     await coordinator.transact((Operation(Verb.SET, f"{history_key(group, epoch)}{LAST_COMMIT_SUFFIX}", value=value),), timeout_s)
 
 
+async def read_predecessor_steps(coordinator: Coordinator, group: str, epoch: int, timeout_s: float = 5.0) -> tuple[HistoryStep, ...]:
+    """Return what `append_predecessor_steps` has stored. There are no steps unless the previous leader has released its lease."""
+    key = f"{history_key(group, epoch)}{PREDECESSOR_SUFFIX}"
+    stored = (await coordinator.read(key, timeout_s)).entries.get(key)
+    predecessor = None if stored is None else decode(_PredecessorSteps, stored.value)
+    return () if predecessor is None else predecessor.steps
+
+
 async def read_history(coordinator: Coordinator, group: str, timeout_s: float = 5.0) -> tuple[HistoryEntry, ...]:
     """Return all readable entries, oldest first."""
-    snapshot = await coordinator.read(_history_prefix(group), timeout_s)
+    snapshot = await coordinator.read(history_prefix(group), timeout_s)
     values = {key: stored.value for key, stored in snapshot.entries.items()}
     entries = (
         _merge_steps(decode(HistoryEntry, value), values.get(f"{key}{PREDECESSOR_SUFFIX}"))
@@ -185,7 +196,8 @@ def _after_last_commit(entry: HistoryEntry, commits: Sequence[_LastCommit]) -> H
         return entry
     served_s = commits[count - 1].wall_s - entry.started_wall_s
     steps = tuple(replace(step, at_s=max(0.0, round(step.at_s - served_s, 3))) for step in entry.steps)
-    return replace(entry, started_wall_s=entry.started_wall_s + served_s, duration_s=entry.duration_s - served_s, steps=steps)
+    started_wall_s = entry.started_wall_s + served_s
+    return replace(entry, started_wall_s=started_wall_s, duration_s=entry.duration_s - served_s, steps=steps, served_s=served_s)
 
 
 def recorded_outages(entries: Sequence[HistoryEntry]) -> list[RecordedOutage]:
@@ -203,7 +215,7 @@ def recorded_outages(entries: Sequence[HistoryEntry]) -> list[RecordedOutage]:
             outages[-1] = replace(outages[-1], ended_wall_s=max(outages[-1].ended_wall_s, entry.ended_wall_s))
         else:
             paused_until_wall_s = next((end_s for start_s, end_s in pauses if start_s <= entry.started_wall_s < end_s), 0.0)
-            outages.append(RecordedOutage(entry.started_wall_s, entry.ended_wall_s, entry.sentence, paused_until_wall_s))
+            outages.append(RecordedOutage(entry.started_wall_s, entry.ended_wall_s, entry.sentence, paused_until_wall_s, entry.served_s))
     return outages
 
 
@@ -222,7 +234,3 @@ def _merge_steps(entry: HistoryEntry | None, predecessor_value: bytes | None) ->
 def sorted_steps(at_s: Mapping[str, float]) -> tuple[HistoryStep, ...]:
     """Return the steps in chronological order."""
     return tuple(HistoryStep(name, at_s[name]) for name in sorted(at_s, key=at_s.__getitem__))
-
-
-def _history_prefix(group: str) -> str:
-    return history_key(group, 0)[:-EPOCH_DIGITS]

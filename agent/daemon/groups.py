@@ -190,6 +190,7 @@ class Groups:
         reporter.drill_note = lambda: parts.drill_note(spec.name)
         parts.watches[spec.name] = reporter.watch
         runtime_state.downtime_s = reporter.watch.downtime_s
+        runtime_state.outage_start_wall_s = lambda: reporter.watch.outage_start_wall_s
         recorder = Recorder(self._decision_records, parts.clock)
         loop = GroupLoop(
             context,

@@ -578,6 +578,8 @@ class MemberView:
     """Whether its agent obeys the required position (replication/required.py)."""
     is_overloaded: bool = False
     """As in ServiceView."""
+    outage_start_wall_s: float | None = None
+    """When that outage began, by its own wall clock. Only its next agent process reads this."""
 
 
 PUBLISHED_SERVICE_FIELDS = tuple(name for name in ServiceView.__slots__ if name in MemberView.__slots__)
@@ -721,6 +723,8 @@ class View:
     """The epoch of a move to the other site to which this node has consented, until that move is known to have failed."""
     has_swapped_sites: bool = False
     """Whether the roles of the two sites are exchanged in this view (see sites.view_for_order)."""
+    inherited_outage_wall_s: float | None = None
+    """The start of the outage in the last heartbeat of this node's previous agent process. Reported only; no rule reads it."""
 
     def is_source_of(self, leader: str, upstream: str | None) -> bool:
         """Return whether a standby of `upstream` gets the leader's WAL: directly or, during a switchover, through the successor."""

@@ -19,7 +19,7 @@ VOLATILE_FIELDS = frozenset(
         # These advance during routine work.
         *("polled_at", "heartbeat_at", "position", "leader_wrote_to", "highest_epoch", "highest_sequence", "epoch_state"),
         *("replicas", "sightings", "replay_lag_bytes", "last_write_wall_s", "storage", "rebuild", "downtime_s"),
-        *("committed_lsn", "leader_required"),
+        *("committed_lsn", "leader_required", "outage_start_wall_s"),
         # These are reports, which can differ at every poll.
         *("sentence", "findings", "error", "last_error", "write_refusal", "archive_gap"),
         *("inventory", "endpoints", "unknown_replicas", "addresses"),

@@ -139,7 +139,9 @@ class GroupRuntimeState:
     route_faults: Callable[[], tuple[Finding, ...]] = tuple
     """Returns the lasting problems of DNS records and proxies, which degrade the group."""
     downtime_s: Callable[[Instant], float | None] = lambda _now: None
-    """Returns the length of the current outage, as in MemberView."""
+    outage_start_wall_s: Callable[[], float | None] = lambda: None
+    """These return the length and the start of the current outage, as in MemberView."""
+    inherited_outage_wall_s: float | None = None
     last_hook_run: LastHookRun | None = None
     preconditions: PreconditionReport | None = None
     addresses: tuple[str, ...] = ()
@@ -184,6 +186,8 @@ class GroupRuntimeState:
         previous = self.reading
         last_read_at = self.observed_times.last_read_at
         self.reading, self.observed_times = read_group(self.group.name, snapshot, self.observed_times, received_at, previous)
+        if previous is None and (own := self.reading.members.get(self.node)) is not None:
+            self.inherited_outage_wall_s = own.outage_start_wall_s
         since = None if self._detect_reopened_order(self.reading) else self.reads_since
         self.reads_since = self._reads_since(since, previous, last_read_at, snapshot, received_at)
         # A decision may be waiting for their heartbeats.
@@ -563,6 +567,7 @@ class GroupRuntimeState:
             successor=self.successor,
             lease_expiry=self.lease_expiry,
             downtime_s=self.downtime_s(now),
+            outage_start_wall_s=self.outage_start_wall_s(),
             last_error=last_error(self.failure, service, next(iter(self.coordinator_errors.values()), "")),
             inventory=for_heartbeat(service.inventory, others),
             reads_recent_history=True,
@@ -741,6 +746,7 @@ class GroupRuntimeState:
             seen_writing=self.seen_writing,
             active_at=self.active_at,
             move_epoch=self.move_epoch,
+            inherited_outage_wall_s=self.inherited_outage_wall_s,
             orders=self.orders,
             lease=reading.lease,
             votes=reading.votes,

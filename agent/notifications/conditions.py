@@ -114,7 +114,7 @@ class AlertCondition:
 
     def _downtime_text(self, observed_s: float) -> str:
         if self.recorded_s == 0:
-            return "; its history has no outage, so only the node that reported one may have been cut off"
+            return f"; it was reported as down for {format_elapsed(observed_s)}, which its history does not confirm"
         return f" after {format_elapsed(observed_s if self.recorded_s is None else self.recorded_s)} of downtime"
 
 

@@ -17,6 +17,7 @@ from agent.decision.event_kind import ConditionKind, EventKind
 from agent.notifications.conditions import AlertCondition, event_notice, is_wanted, names_a_loss, reaches, withdrawn_conditions
 from agent.notifications.dedup import (
     KEY_PREFIX,
+    MAX_MARKS,
     ChannelTiming,
     NotificationLog,
     NotifiedProblem,
@@ -45,6 +46,8 @@ MAX_PENDING_EVENTS = 200
 MAX_EVENT_AGE_S = 60.0
 TAKEOVER_AFTER_S = 30.0
 """If a node cannot send a message for this long, another node takes it over."""
+MAX_ABANDONED_AGE_S = 600.0
+"""An older leader change may lack its mark only because later ones have displaced that."""
 
 
 class ChannelDispatcher:
@@ -80,6 +83,8 @@ class ChannelDispatcher:
         self._observed: dict[str, ObservedCondition] = {}
         self._pending_events: tuple[PendingEvent, ...] = ()
         self._shared_marks: frozenset[str] = frozenset()
+        self._sent_marks: tuple[str, ...] = ()
+        """The leader changes that this node has notified, even if the coordinator has not recorded that."""
         self._dropped_events = 0
 
     # ------------------------------------------------------------ inputs
@@ -154,9 +159,11 @@ class ChannelDispatcher:
         selected = {condition.key: condition.limited_to(channel.severity) for condition in wanted}
         selected |= {condition.key: condition for condition in withdrawn_conditions(self._notified(), selected)}
         self._observed = update_observations(self._observed, selected.values(), now)
-        selected |= await self._with_recorded_downtime(selected)
-        self._pending_events = tuple(event for event in self._pending_events if not self._is_superfluous(event))
+        if not is_disconnected:
+            selected |= await self._with_recorded_downtime(selected, reachable_nodes)
         first_seen = self._update_first_seen(now)
+        self._adopt_abandoned(first_seen, now, wall_s)
+        self._pending_events = tuple(event for event in self._pending_events if not self._is_superfluous(event))
         notified = {key: (problem, first_seen[key, problem]) for key, problem in self._notified().items()}
         events = self._pending_events
         due_now = due_notices(
@@ -182,16 +189,29 @@ class ChannelDispatcher:
                 if due_now.notified.get(key) != (notified[key][0] if key in notified else None)
             }
             self._unrecorded |= {key: due_now.notified.get(key) for key in changed}
+        self._sent_marks = (*self._sent_marks, *marks)[-MAX_MARKS:]
         self._forget_events(reported_count)
         self.outbox.put(message)
 
-    async def _with_recorded_downtime(self, conditions: Mapping[str, AlertCondition]) -> dict[str, AlertCondition]:
+    def _adopt_abandoned(self, first_seen: Mapping[object, Instant], now: Instant, wall_s: float) -> None:
+        """Queue the leader changes that a node has shared and then not notified, because its agent has ended."""
+        known = {*self._stored.sent_log.marks, *self._sent_marks, *(event.mark for event in self._pending_events)}
+        for mark, notice in self._stored.shared:
+            is_late = observer_elapsed_s(first_seen[mark], now) >= TAKEOVER_AFTER_S
+            if mark not in known and is_late and wall_s - notice.wall_s < MAX_ABANDONED_AGE_S:
+                self._queue(PendingEvent(notice, now, mark))
+
+    async def _with_recorded_downtime(
+        self, conditions: Mapping[str, AlertCondition], reachable_nodes: frozenset[str]
+    ) -> dict[str, AlertCondition]:
         """Return the notified outages that are over, with their length from the history. One node may have seen more or less of them."""
         found = {}
         for key, problem in self._notified().items():
             condition = conditions.get(key)
             observed = self._observed.get(key)
             if condition is None or condition.event is not ConditionKind.NO_WRITES or self._read_outages is None or observed is None:
+                continue
+            if problem.by != self._node and problem.by in reachable_nodes:
                 continue
             if observed.is_failing or observer_elapsed_s(observed.since, self._clock.now()) < self._channel.after / 2:
                 continue
@@ -219,8 +239,9 @@ class ChannelDispatcher:
         self._dropped_events = max(0, self._dropped_events - count)
 
     def _update_first_seen(self, now: Instant) -> dict[object, Instant]:
-        """Return when this node first saw each notified problem and each unsent message."""
-        items = (*self._notified().items(), *((item.message.identity, item.tried) for item in self._stored.sent_log.unsent))
+        """Return when this node first saw each notified problem, each unsent message and each shared leader change."""
+        unsent = ((item.message.identity, item.tried) for item in self._stored.sent_log.unsent)
+        items = (*self._notified().items(), *unsent, *(mark for mark, _ in self._stored.shared))
         self._first_seen = {item: self._first_seen.get(item, now) for item in items}
         return self._first_seen
 

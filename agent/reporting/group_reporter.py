@@ -6,7 +6,8 @@ The new leader writes an epoch's history entry at the promotion, and again with 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping
+import contextlib
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -20,6 +21,8 @@ from agent.coordination.history import (
     append,
     append_last_commit,
     append_predecessor_steps,
+    read_history,
+    read_predecessor_steps,
 )
 from agent.decision.command import (
     BootstrapGroup,
@@ -65,6 +68,17 @@ from agent.reporting.group_watch import GroupWatch
 from agent.reporting.metrics import ActionOutcome, FailoverOutcome, Metrics
 from agent.reporting.outage_events import describe_loss, note_outage
 from agent.reporting.state_report import is_routine, state_report
+from agent.reporting.takeover import (
+    Takeover,
+    acknowledged_by_previous_primary,
+    classify_planned_move,
+    downtime_start,
+    is_interrupted_takeover,
+    may_have_lost,
+    order_loss_bytes,
+    takeover_from,
+    unreported_takeover,
+)
 from agent.reporting.write_availability import WriteAvailability
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import QuorateError
@@ -107,27 +121,15 @@ ENDPOINT_EVENT_KINDS: Mapping[EndpointEventKind, EventKind] = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class Takeover:
-    """The circumstances in which this node took the current epoch."""
-
-    previous_leader: str | None
-    reason: HistoryReason
-    outage_start: Instant
-    sentence: str
-    order: Order | None = None
-    moved_to: str = ""
-    lost_bytes: int | None = None
-    """The loss that a pending switchover reports."""
-
-
 @dataclass(slots=True)
 class CompletedPromotion:
-    """A successful promotion, which finished at `ended` by this node's clocks."""
+    """A promotion, which finished at `ended` by this node's clocks. It is inherited if an earlier agent process took the lease."""
 
     takeover: Takeover
-    command: PromoteService
+    epoch: int
     ended: Instant
+    is_synchronous: bool = False
+    is_inherited: bool = False
     entry: HistoryEntry | None = None
     """Its history entry without the times, once a view has shown the service as the primary."""
     is_announced: bool = False
@@ -157,6 +159,9 @@ class GroupReporter:
         self._attempted_takeover: Takeover | None = None
         """The takeover that was decided last. It takes effect once the new lease is committed."""
         self._takeover: Takeover | None = None
+        self._may_inherit = last_seen is not None
+        self._inheriting: asyncio.Task[None] | None = None
+        """Finds out whether the previous agent process has left a takeover unreported."""
         self.watch = GroupWatch(last_seen)
         self.drill_note: Callable[[], str] = lambda: ""
         """Returns a note that names the drill that has interrupted the group, if any."""
@@ -194,8 +199,9 @@ class GroupReporter:
     def on_decision(self, view: View, decision: Decision, now: Instant) -> None:
         """Process the decision of one iteration of the control loop. A change of state becomes an event."""
         self._view = view
+        self._check_first_lease(view, now)
         if view.service.state is not ServiceState.PRIMARY and view.lease.record is not None:
-            self._acknowledged = _acknowledged_by_previous_primary(view, view.lease.record)
+            self._acknowledged = acknowledged_by_previous_primary(view, view.lease.record)
             self._had_unprotected_commits = view.lease.record.has_unprotected_commits
         self._report_bypass(decision, now)
         for command in decision.commands:
@@ -231,6 +237,20 @@ class GroupReporter:
         is_warning = not is_starting and not is_routine(view, decision)
         self._note(kind, f"{state_report(view, decision)} (state: {change})", now, is_warning=is_warning)
 
+    def _check_first_lease(self, view: View, now: Instant) -> None:
+        if self._may_inherit and view.lease.record is not None:
+            self._may_inherit = False
+            if is_interrupted_takeover(view):
+                self._inheriting = self._start_task(self._inherit_takeover(view, view.lease.record.epoch, now))
+
+    async def _inherit_takeover(self, view: View, epoch: int, now: Instant) -> None:
+        with contextlib.suppress(QuorateError):
+            history = await read_history(self._coordinator, view.group.name)
+            steps = await read_predecessor_steps(self._coordinator, view.group.name, epoch)
+            takeover = unreported_takeover(view, history, steps, now)
+            if takeover is not None and self._takeover is None and self._promoted is None:
+                self._promoted = CompletedPromotion(takeover, epoch, now, is_inherited=True)
+
     def _report_bypass(self, decision: Decision, now: Instant) -> None:
         if decision.memory.is_sync_set_bypassed and not self._is_sync_set_bypassed:
             impersonated = decision.context.view.service.impersonated
@@ -248,7 +268,7 @@ class GroupReporter:
             order = next((stored.order for stored in view.orders if stored.order.identity == identity), None)
             if order is None:
                 if isinstance(command, TakeLease | BootstrapGroup):
-                    self._attempted_takeover = _takeover_from(command, view, now)
+                    self._attempted_takeover = takeover_from(command, view, now)
                 continue
             self._closing_orders[type(command)] = order
             if not isinstance(command, FinishOrder):
@@ -258,7 +278,7 @@ class GroupReporter:
                 outage_start = now if observed_lease is None else observed_lease.since
                 if writes is not None and not writes.accepts_writes:
                     outage_start = writes.since
-                self._attempted_takeover = _classify_planned_move(Takeover(self._holder, reason, outage_start, order.summary, order), view)
+                self._attempted_takeover = classify_planned_move(Takeover(self._holder, reason, outage_start, order.summary, order), view)
 
     def _observe_writes(self, view: View, wait: SyncWait | None, now: Instant) -> WriteAvailability:
         """Update and return the write availability.
@@ -274,7 +294,7 @@ class GroupReporter:
             self._outage_reason = writes.sentence
         elif writes.accepts_writes is False and not self._outage_reason:
             self._outage_reason = "commits waited while the synchronous standby was changed"
-        if writes.accepts_writes and view.lease.record is not None:
+        if writes.accepts_writes and view.lease.record is not None and (self._inheriting is None or self._inheriting.done()):
             self._record_outage(view, view.lease.record, writes)
             self._outage_reason = ""
         return writes
@@ -298,7 +318,7 @@ class GroupReporter:
             sentence = f"{kill_reason or self._outage_reason}{self.drill_note()}"
             entry = HistoryEntry(record.epoch, node, node, HistoryReason.BACK, *times, None, self._lost_bytes(view), sentence)
             self._start_history_write(entry.epoch, partial(append, self._coordinator, view.group.name, entry))
-            note_outage(self._audit, view.group.name, entry, is_loss_possible=bool(kill_reason) and _may_have_lost(entry, view))
+            note_outage(self._audit, view.group.name, entry, is_loss_possible=bool(kill_reason) and may_have_lost(entry, view))
 
     def _follow_commits(self, view: View) -> None:
         """Remember the leader's last commit, and add it to the history if the epoch ends although its clients were still writing."""
@@ -380,7 +400,7 @@ class GroupReporter:
             is_adopted = isinstance(command, BootstrapGroup) and self._view.service.state is ServiceState.PRIMARY
             self._takeover = None if is_adopted else self._attempted_takeover  # no promotion would complete it
         elif isinstance(command, PromoteService) and self._takeover is not None:
-            self._promoted = CompletedPromotion(self._takeover, command, self._clock.now())
+            self._promoted = CompletedPromotion(self._takeover, command.epoch, self._clock.now(), command.sync_names is not None)
             self._takeover = None
 
     def _record_pause(self, command: FinishIntent, intent: Intent, view: View) -> None:
@@ -398,7 +418,7 @@ class GroupReporter:
         if order is None or (isinstance(command, FinishOrder) and command.outcome is not IntentOutcome.DONE):
             return
         wall_s = self._clock.wall_s()
-        lost = _order_loss_bytes(order, None)
+        lost = order_loss_bytes(order, None)
         entry = HistoryEntry(
             order.epoch, view.node, view.node, HistoryReason.LEASE_REWRITTEN, wall_s, wall_s, 0.0, None, lost, order.summary
         )
@@ -410,7 +430,7 @@ class GroupReporter:
 
     def _follow_promotion(self, promoted: CompletedPromotion, view: View, service: WriteAvailability, now: Instant) -> None:
         """Report a leader change, and correct its downtime when that ends, when it becomes long, and when the epoch ends first."""
-        is_over = view.lease.record is not None and view.lease.record.epoch > promoted.command.epoch
+        is_over = view.lease.record is not None and view.lease.record.epoch > promoted.epoch
         is_served = bool(service.accepts_writes) and service.node == view.node
         if is_over or is_served:
             self._promoted = None
@@ -420,15 +440,16 @@ class GroupReporter:
         is_due = is_served or is_over or is_overdue
         if promoted.entry is not None and not is_due:
             return
-        start = _downtime_start(promoted.takeover, service)
+        has_ended_earlier = promoted.is_inherited and is_served
+        start, end = (service.last_outage if has_ended_earlier else None) or (downtime_start(promoted.takeover, service), now)
         promoted.entry = promoted.entry or self._count_leader_change(promoted, view, start)
-        duration_s = max(0.0, observer_elapsed_s(start, now))
-        wall_s = self._clock.wall_s()
+        duration_s = max(0.0, observer_elapsed_s(start, end))
+        wall_s = self._clock.wall_s() - observer_elapsed_s(end, now)
         entry = replace(promoted.entry, started_wall_s=wall_s - duration_s, ended_wall_s=wall_s, duration_s=duration_s)
         if is_served:
             self._metrics.downtime_ended(view.group.name, duration_s)
             if entry.reason is not HistoryReason.FORMED:
-                note_outage(self._audit, view.group.name, entry, is_loss_possible=_may_have_lost(entry, view))
+                note_outage(self._audit, view.group.name, entry, is_loss_possible=may_have_lost(entry, view))
         elif is_due:
             entry = replace(entry, sentence=f"{entry.sentence}; the downtime had not ended by then")
         self._start_history_write(entry.epoch, partial(append, self._coordinator, view.group.name, entry))
@@ -438,15 +459,14 @@ class GroupReporter:
     def _count_leader_change(self, promoted: CompletedPromotion, view: View, start: Instant) -> HistoryEntry:
         """Count a leader change, and return its history entry without the times."""
         takeover = promoted.takeover
-        command = promoted.command
         self._metrics.failover_ended(view.group.name, takeover.reason, FailoverOutcome.DONE)
         position = view.service.position
         is_first = takeover.previous_leader is None
-        lost = 0 if is_first and command.sync_names is not None else self._lost_bytes(view)
+        lost = 0 if is_first and promoted.is_synchronous else self._lost_bytes(view)
         if takeover.lost_bytes is not None:
             lost = max(takeover.lost_bytes, lost or 0)
         return HistoryEntry(
-            epoch=command.epoch,
+            epoch=promoted.epoch,
             leader=view.node,
             previous_leader=takeover.previous_leader,
             reason=takeover.reason,
@@ -454,7 +474,7 @@ class GroupReporter:
             ended_wall_s=0.0,
             duration_s=0.0,
             timeline=None if position is None else position.timeline,
-            lost_bytes=lost if takeover.order is None else _order_loss_bytes(takeover.order, lost),
+            lost_bytes=lost if takeover.order is None else order_loss_bytes(takeover.order, lost),
             sentence=f"{takeover.sentence}{self.drill_note()}",
             steps=() if is_first else self._timeline.steps(start),
             moved_to=takeover.moved_to,
@@ -468,7 +488,7 @@ class GroupReporter:
             message = f"{entry.leader} is the leader after {entry.duration_s:.1f} s of downtime"
         else:
             return
-        loss, fields = describe_loss(entry.lost_bytes, is_possible=_may_have_lost(entry, view))
+        loss, fields = describe_loss(entry.lost_bytes, is_possible=may_have_lost(entry, view))
         self._note(EventKind.LEADER_CHANGED, f"{message}{loss} ({entry.sentence})", promoted.ended, entry.epoch, fields=fields)
 
     def _lost_bytes(self, view: View) -> int | None:
@@ -486,9 +506,13 @@ class GroupReporter:
         return lost if lost or (view.lease.record.sync_set is not None and not is_unprotected) else None
 
     def _start_history_write(self, epoch: int, write: Callable[[], Awaitable[None]]) -> None:
-        task = asyncio.create_task(self._write_history(epoch, write), name="write history")
+        self._start_task(self._write_history(epoch, write))
+
+    def _start_task(self, work: Coroutine[None, None, None]) -> asyncio.Task[None]:
+        task = asyncio.create_task(work, name="history")
         self._history_tasks.add(task)
         task.add_done_callback(self._history_tasks.discard)
+        return task
 
     async def _write_history(self, epoch: int, write: Callable[[], Awaitable[None]]) -> None:
         """Write to the history, with retries. The writes are idempotent, so one whose outcome is unknown can be repeated."""
@@ -522,75 +546,6 @@ def report_endpoint_event(audit: EventLog, group: str, event: EndpointEvent) -> 
     audit.note(ENDPOINT_EVENT_KINDS[event.kind], group, event.epoch, event.sentence, signpost=event.name)
 
 
-def _may_have_lost(entry: HistoryEntry, view: View) -> bool:
-    """Return whether acknowledged writes may be lost, although no loss was measured. A Postgres that restarts recovers its own."""
-    if entry.lost_bytes is not None or entry.reason is HistoryReason.SWITCHOVER:
-        return False
-    return view.group.engine == "redis" or (view.group.engine == "postgres" and entry.previous_leader != entry.leader)
-
-
-def _downtime_start(takeover: Takeover, service: WriteAvailability) -> Instant:
-    """Return when clients were last served before a takeover or, if this node did not see that, when the lease last changed."""
-    if not service.accepts_writes:
-        return service.last_write_at or takeover.outage_start
-    gap = service.last_outage
-    return gap[0] if gap is not None and observer_elapsed_s(takeover.outage_start, gap[1]) > 0 else takeover.outage_start
-
-
-def _takeover_from(command: TakeLease | BootstrapGroup, view: View, now: Instant) -> Takeover:
-    """Return the previous leader, the reason and the start of the outage for a new epoch, based on the lease record being replaced."""
-    previous_record = view.lease.record
-    observed_lease = view.lease.observed_lease
-    previous_leader = None if previous_record is None else previous_record.holder
-    reason = _reason(previous_record, command, view.node)
-    request = next((intent for intent in view.intents if intent.kind is IntentKind.SWITCHOVER), None)
-    sentence = command.record.cause
-    if reason is HistoryReason.SWITCHOVER and request is not None:
-        sentence = f"{sentence}, requested by {request.who}: {request.why or 'no reason given'}"
-    outage_start = now if observed_lease is None else observed_lease.since
-    return Takeover(previous_leader, reason, outage_start, sentence, lost_bytes=None if request is None else command.record.lost_bytes)
-
-
-def _classify_planned_move(takeover: Takeover, view: View) -> Takeover:
-    """Reclassify a lossless recovery into the other site as a switchover, so that a planned move does not count as a failover."""
-    order = takeover.order
-    previous = takeover.previous_leader
-    site = view.group.active_site
-    if order is None or order.loss is not None or order.request.assume_down or takeover.reason is not HistoryReason.RECOVERED:
-        return takeover
-    if site is None or previous is None or not view.group.are_in_different_sites(previous, view.node):
-        return takeover
-    sentence = f"switchover from {previous} to site {site}, requested by {order.who}: {order.why or 'no reason given'}"
-    return replace(takeover, reason=HistoryReason.SWITCHOVER, sentence=sentence, moved_to=site)
-
-
-def _acknowledged_by_previous_primary(view: View, record: LeaseRecord) -> Acknowledged | None:
-    """Return the last write position that the previous primary acknowledged to clients, or None if it is unknown.
-
-    The data loss of promoting the local standby is measured against it. Redis acknowledges every write at once, so for Redis this is the
-    primary's last known position, or a later one that another replica has.
-    """
-    if view.group.engine != "redis":
-        return record.acknowledged
-    position = view.service.position
-    if record.wrote_to is None or position is None or position.timeline != record.wrote_to.timeline or view.service.is_reloaded:
-        return None
-    positions = (record.wrote_to, *(member.position for member in view.members.values()))
-    lsn = max(other.lsn for other in positions if other is not None and other.timeline == position.timeline)
-    return Acknowledged(record.holder, position.timeline, lsn)
-
-
-def _order_loss_bytes(order: Order, measured_bytes: int | None) -> int | None:
-    """Return the number of bytes that an operator's manual failover, recovery or rebuild has lost, or None if it is unknown.
-
-    Both the planned loss and `measured_bytes` are lower bounds, so the larger is used. If the plan showed a loss of unknown size, a
-    measurement of zero does not prove that nothing was lost, and the result is None.
-    """
-    if order.loss is None:
-        return 0
-    return max(measured_bytes, order.loss.lost_bytes or 0) if measured_bytes else order.loss.lost_bytes
-
-
 def _epoch_of(command: Command) -> int:
     return command.record.epoch if isinstance(command, TakeLease | BootstrapGroup | RecoverGroup) else command.epoch
 
@@ -601,15 +556,3 @@ def _outcome(finished: CommandResult) -> ActionOutcome:
     if isinstance(finished.error, ActionTooLate):
         return ActionOutcome.TOO_LATE
     return ActionOutcome.TIMED_OUT if isinstance(finished.error, ActionTimeout) else ActionOutcome.FAILED
-
-
-def _reason(previous_record: LeaseRecord | None, command: TakeLease | BootstrapGroup, node: str) -> HistoryReason:
-    if previous_record is None or isinstance(command, BootstrapGroup):
-        return HistoryReason.FORMED
-    if previous_record.heir is not None:
-        return HistoryReason.SWITCHOVER
-    if previous_record.epoch in command.record.forced_epochs:
-        return HistoryReason.FORCED
-    if previous_record.is_cleanly_released:
-        return HistoryReason.FENCED if previous_record.fence_detail is not None else HistoryReason.CRASHED
-    return HistoryReason.RESUMED if previous_record.holder == node else HistoryReason.EXPIRED

@@ -39,6 +39,8 @@ class GroupWatch:
         self.writes: WriteAvailability | None = None
         self.service: WriteAvailability | None = None
         """The same as clients have it, which also needs the VIPs. All downtime is measured on this."""
+        self.outage_start_wall_s: float | None = None
+        """When the current outage began, or None if there is none or that is unknown."""
         self.on_writes: WritesListener | None = None
         self.lag = LagWatch()
         self.changed_wall_s: float | None = None
@@ -71,7 +73,7 @@ class GroupWatch:
                 observation = WriteObservation(observation.node, now, f"site {view.group.active_site} is unreachable", accepts_writes=None)
         last_write_at = None
         if self._last_seen is not None and record is not None and observation.accepts_writes is not None:
-            last_write_at = None if observation.accepts_writes else _last_renewal(self._last_seen, record, now, wall_s)
+            last_write_at = _outage_start_before_restart(self._last_seen, view, observation, now, wall_s)
             self._last_seen = None
         if observation.accepts_writes is False and (self.service is None or self.service.last_write_at is None):
             last_write_at = last_write_at or _reported_outage_start(view, now)
@@ -83,6 +85,8 @@ class GroupWatch:
         self.service = next_availability(self.service, observe_service(view, observation, self.service, now))
         if self._stall is not None:
             self.service = without_time_led(self.service, self._stall, view, now)
+        downtime_s = self.downtime_s(now)
+        self.outage_start_wall_s = round(wall_s - downtime_s, 1) if downtime_s else None
         down_since = None if is_doubtful else self._end_stall(self.service, view.node)
         self._is_formed = self._is_formed or self.service.last_write_at is not None or _has_had_a_primary(view, record, now)
         doubt_since = _doubt_since(self.service) if unknown_since is None else None
@@ -174,13 +178,21 @@ def _reported_outage_start(view: View, now: Instant) -> Instant | None:
     return now.after(-min(lengths_s)) if lengths_s else None
 
 
-def _last_renewal(last_seen: TimedMark, record: LeaseRecord, now: Instant, wall_s: float) -> Instant | None:
-    """Return the time of the last lease renewal, as `last_seen` recorded it before this agent restarted.
+def _outage_start_before_restart(
+    last_seen: TimedMark, view: View, observation: WriteObservation, now: Instant, wall_s: float
+) -> Instant | None:
+    """Return the start of an outage that the previous agent process saw or, if it saw none, the last renewal that it recorded.
 
-    Return None if the epoch has changed or the lease has been renewed more than once since then.
+    Return None if the epoch has changed or the lease has been renewed more than once since then. If clients are served, only a short
+    restart counts, because the outage may have ended at any time during it.
     """
-    is_last = last_seen.mark.epoch == record.epoch and record.sequence - last_seen.mark.sequence <= 1
-    return now.after(min(0.0, last_seen.wall_s - wall_s)) if is_last else None
+    record = view.lease.record
+    if record is None or last_seen.mark.epoch != record.epoch or record.sequence - last_seen.mark.sequence > 1:
+        return None
+    inherited_wall_s = view.inherited_outage_wall_s
+    if observation.accepts_writes and (inherited_wall_s is None or wall_s - last_seen.wall_s > view.group.terms.ttl_s):
+        return None
+    return now.after(min(0.0, (last_seen.wall_s if inherited_wall_s is None else inherited_wall_s) - wall_s))
 
 
 def _doubt_since(service: WriteAvailability) -> Instant | None:

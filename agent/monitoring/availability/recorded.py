@@ -13,10 +13,8 @@ from agent.monitoring.availability.spans import NO_WRITES, Span, State, clip, sp
 
 RECORDED = "recorded"
 """The cause of a span that comes from the history, until all are in place."""
-MAX_DIFFERENCE_MS = 15_000
-"""If the nodes saw an outage begin up to this much earlier than the history has it, the former leader was still serving."""
-MAX_LATE_END_MS = 2000
-"""A node sees the end of an outage up to this much later than the leader. After a longer time, the entry is incomplete instead."""
+MAX_DIFFERENCE_MS = 2000
+"""The nodes see an outage begin and end up to this far from the leader's times. With a greater difference, the entry is incomplete."""
 
 
 def with_recorded_outages(spans: Sequence[Span], outages: Iterable[RecordedOutage], start_ms: int, end_ms: int) -> list[Span]:
@@ -36,9 +34,9 @@ def with_recorded_outages(spans: Sequence[Span], outages: Iterable[RecordedOutag
         before = [span if span.end_ms <= from_ms else clip(span, span.start_ms, from_ms) for span in result if span.start_ms < from_ms]
         after = [span if span.start_ms >= until_ms else clip(span, until_ms, span.end_ms) for span in result if span.end_ms > until_ms]
         if before and before[-1].end_ms == from_ms and before[-1].cause != RECORDED:
-            before[-1] = _as_served(before[-1], MAX_DIFFERENCE_MS)
+            before[-1] = _as_served(before[-1], MAX_DIFFERENCE_MS + round(1000 * outage.served_s))
         if after and after[0].start_ms == until_ms and after[0].end_ms < end_ms:
-            after[0] = _as_served(after[0], MAX_LATE_END_MS)
+            after[0] = _as_served(after[0], MAX_DIFFERENCE_MS)
         result = [*before, *parts, *after]
     return [span._replace(cause=NO_WRITES) if span.cause == RECORDED else span for span in result]
 

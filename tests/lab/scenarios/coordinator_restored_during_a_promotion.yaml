@@ -29,7 +29,7 @@ steps:
       eventually grep -q '"event": "service.promoted"' $LAB/$(< $LAB/winner)/agent.log
       key quorate/main/lease | prints "(2, '$loser')" json "(epoch, holder)"
   - {wait: 0s, fault: heal}
-  - wait: 0s
+  - wait: 6s  # the server that returns makes the coordinator elect again, which would outdate the advice
     host: h1
     shell: |
       has_later_epoch() { prints True status "epoch > 2"; }

@@ -47,6 +47,7 @@ MEMBER = MemberView(
     leader_required=Position(2, 6),
     reads_required=True,
     is_overloaded=True,
+    outage_start_wall_s=3.5,
 )
 STORED = b"""
 {"beat":1,"incarnation":"life-1","state":"standby","position":{"timeline":2,"lsn":7},"history":[{"timeline":1,"switch_lsn":3}],
@@ -73,7 +74,7 @@ STORED = b"""
 "findings":[{"name":"warning","node":"","state":"failed",
 "severity":"critical","group":"","subject":"","sentence":"warning","consequence":"","remedy":"","since_wall_s":0.0,"member":"",
 "source":"server","is_pending":false}],"lease_expiry":"late","leader_required":{"timeline":2,"lsn":6},"reads_required":true,
-"is_overloaded":true}
+"is_overloaded":true,"outage_start_wall_s":3.5}
 """
 
 

@@ -285,3 +285,16 @@ async def test_failovers_to_different_nodes_at_the_same_time_are_one_message(pai
     await fail_over(pair.nodes[0], "edge", 20)
     subjects = [sorted(notice.subject for notice in message.notices) for node in pair.nodes for message in node.outbox.messages]
     assert sorted(subjects) == [["cache", "main"], ["edge"]]
+
+
+async def test_leader_change_is_notified_once_by_another_node_if_its_own_agent_ends(pair: NodePair) -> None:
+    audit = EventLog(pair.clock, structlog.get_logger())
+    ended, other = pair.nodes
+    ended.dispatcher.on_event(audit.note(EventKind.LEADER_CHANGED, "main", 3, "a new leader"))
+    await pair.poll(UP, 0)
+    pair.nodes = (other,)
+    counts = []
+    for after_s in (0, 20, 11, 4, 40, 40):
+        await pair.poll(UP, after_s)
+        counts.append(len(other.outbox.messages))
+    assert counts == [0, 0, 0, 1, 1, 1]

@@ -7,7 +7,7 @@ import pytest
 
 from actions.base import ActionError, ActionTimeout, ActionTooLate
 from actions.endpoint import EndpointEvent, EndpointEventKind
-from agent.coordination.history import HistoryEntry, HistoryReason, read_history
+from agent.coordination.history import HistoryEntry, HistoryReason, HistoryStep, append, append_predecessor_steps, read_history
 from agent.decision.command import (
     BootstrapGroup,
     CastVote,
@@ -32,6 +32,7 @@ from agent.decision.command import (
 )
 from agent.decision.event_kind import EventKind
 from agent.decision.group import Sites
+from agent.decision.high_water_mark import HighWaterMark, TimedMark
 from agent.decision.lease import CAUSE_KILLED, Acknowledged, CountedVote, Debt, LeaseRecord, LeaseState, encode_record
 from agent.decision.memory import Memory
 from agent.decision.operator.order import DataLoss, OpenOrder, Order, OrderKind, OrderRequest
@@ -668,3 +669,27 @@ async def test_primary_that_does_not_wait_for_its_sync_set_is_reported_once(harn
     for _ in range(2):
         harness.reporter.on_decision(observed, decision, harness.clock.now())
     assert [event[0] for event in harness.events].count(EventKind.SYNC_SET_BYPASSED) == 1
+
+
+@pytest.mark.parametrize(
+    ("sequence", "was_released", "reasons"), [(2, False, ["expired"]), (2, True, ["crashed"]), (1000, False, [])], ids=str
+)
+async def test_restarted_agent_reports_the_takeover_that_it_had_begun(harness: Harness, sequence, was_released, reasons) -> None:
+    store = harness.stage.coordinator
+    await append(store, "pg-main", HistoryEntry(3, "pg1", None, HistoryReason.FORMED, 0.0, 1.0, 1.0, 1, 0, ""))
+    if was_released:
+        await append_predecessor_steps(store, "pg-main", 4, (HistoryStep("fenced", -0.1),))
+    taken = replace(take_lease(lost_bytes=512).record, sequence=sequence)
+    for _restart in range(2):
+        last_seen = TimedMark(HighWaterMark(4, sequence), harness.clock.wall_s() - 3)
+        harness.reporter = GroupReporter(harness.audit, harness.metrics, harness.clock, store, last_seen)
+        for harness.is_writable in (False, True):
+            harness.iterate(taken)
+            await harness.history()
+    changes = [entry for entry in await harness.history() if entry.epoch == 4 and entry.reason is not HistoryReason.BACK]
+    assert [(entry.reason, entry.previous_leader, entry.lost_bytes, entry.duration_s) for entry in changes] == [
+        (reason, "pg1", 512, 3.0) for reason in reasons
+    ]
+    assert [event.fields["lost_bytes"] for event in harness.audit.recent() if event.kind is EventKind.LEADER_CHANGED] == [512] * len(
+        reasons
+    )

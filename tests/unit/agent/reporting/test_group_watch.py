@@ -64,6 +64,20 @@ def test_restarted_agent_counts_downtime_from_the_last_renewal_that_it_saw(
     )
 
 
+@pytest.mark.parametrize(
+    ("state", "restart_s", "downtime_s", "ended_s"),
+    [(ServiceState.DOWN, 240.0, 300.0, None), (ServiceState.PRIMARY, 1.0, 0.0, 300.0), (ServiceState.PRIMARY, 240.0, 0.0, None)],
+)
+def test_restarted_agent_continues_the_outage_that_it_had_seen(state, restart_s, downtime_s, ended_s) -> None:
+    view = leading_view()
+    service = replace(view.service, state=state, since=None, polled_at=NOW)
+    view = replace(view, lease=lease(replace(record(), epoch=3, sequence=7)), service=service, inherited_outage_wall_s=WALL_S - 300)
+    watch = GroupWatch(TimedMark(HighWaterMark(3, 7), WALL_S - restart_s))
+    ended = watch.observe(view, None, NOW, WALL_S).last_outage
+    assert (watch.downtime_s(NOW), ended and observer_elapsed_s(*ended)) == (downtime_s, ended_s)
+    assert watch.outage_start_wall_s == (WALL_S - downtime_s if downtime_s else None)
+
+
 @pytest.mark.parametrize(("last_state", "expected"), [(ServiceState.PRIMARY, [None, False]), (ServiceState.STANDBY, [])])
 def test_agent_that_starts_during_the_first_outage_records_it_if_the_group_has_had_a_primary(
     last_state: ServiceState, expected: list[bool | None]

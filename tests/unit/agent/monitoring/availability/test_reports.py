@@ -155,7 +155,8 @@ def test_text_in_csv_stays_text(message: str, cell: str) -> None:
     ("observed", "recorded", "expected", "listed"),
     [
         pytest.param("HH-----uHH", RecordedOutage(2, 8, "power cut"), "hhuuuuuuhh", [(2, 6, 0)], id="no agent was running"),
-        pytest.param("hhuuuuuHHH", RecordedOutage(5, 7, "partition"), "hhhhhuuhhh", [(5, 2, 0)], id="the old leader still served"),
+        pytest.param("hhuuuuuHHH", RecordedOutage(5, 7, "partition", 0, 3), "hhhhhuuhhh", [(5, 2, 0)], id="the old leader still served"),
+        pytest.param("hhuuuuuHHH", RecordedOutage(5, 7, "restart"), "hhuuuuuhhh", [(2, 5, 0)], id="the leader missed its beginning"),
         pytest.param("hhuuuuuuuu", RecordedOutage(2, 4, "no VIP"), "hhuuuuuuuu", [(2, 8, 0)], id="it has not ended"),
         pytest.param("Hmmmmm-HHH", RecordedOutage(3, 7, "down", 6), "hmmmmmuhhh", [(6, 1, 0), (3, 0, 3)], id="it began in a pause"),
         pytest.param("--HHHHHHHH", RecordedOutage(-5, 2, "down"), "uuhhhhhhhh", [(0, 2, 0)], id="it began before the period"),

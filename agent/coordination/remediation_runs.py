@@ -49,6 +49,7 @@ class StoredFix:
     next_step: int
     approved_by: str
     sentence: str
+    is_unconfirmed: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,6 +74,8 @@ class StoredRun:
     """Why the next step has not started."""
     replaces: StoredFix | None = None
     """The run before this one, if it helped. It returns if this one stems from a late webhook."""
+    is_unconfirmed: bool = False
+    """Whether it counts as having helped only because its alert is gone."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,5 +121,5 @@ def run_to_open(runs: Mapping[tuple[str, str], IndexedRun], run_id: tuple[str, s
     if previous.run.end is None:
         return None
     run = previous.run
-    fix = StoredFix(run.identity, run.alert, run.arrived_wall_s, run.next_step, run.approved_by, run.sentence)
+    fix = StoredFix(run.identity, run.alert, run.arrived_wall_s, run.next_step, run.approved_by, run.sentence, run.is_unconfirmed)
     return replace(new_run, past=run.past, replaces=fix if run.end is Verdict.HELPED else None), previous.index

@@ -20,7 +20,6 @@ TARGET_NODE = 0
 MAX_DOUBLINGS = 6
 RESEND_S = 180.0
 """A restarted Alertmanager has no alerts until Prometheus sends them again, which by default takes up to two minutes."""
-ALERT_GONE = "the alert is gone, but no check confirms a repair"
 """How a run without `confirm` ends. A restart can end an alert without repairing anything."""
 
 
@@ -296,7 +295,7 @@ def _obstacle(case: RemediationInput) -> str:
 ROWS: tuple[Row, ...] = (
     Row(Verdict.OVER, lambda c: _is_first_step(c) and c.has_resolved, lambda _: "the alert has resolved"),
     Row(Verdict.HELPED, lambda c: c.has_resolved and c.has_recovered, lambda _: "the alert has resolved"),
-    Row(Verdict.HELPED, lambda c: c.has_resolved and not c.spec.confirm, lambda _: ALERT_GONE),
+    Row(Verdict.HELPED, lambda c: c.has_resolved and not c.spec.confirm, lambda _: "the alert is gone, but no check confirms a repair"),
     Row(Verdict.WAIT, _is_settling, lambda _: "waiting for the last step to take effect"),
     Row(Verdict.HELPED, lambda c: not _is_first_step(c) and c.has_recovered, lambda c: f"{next(iter(c.spec.confirm))} is healthy again"),
     Row(Verdict.WAIT, lambda c: bool(c.evidence.is_active and _silence(c)), _silence),

@@ -304,7 +304,7 @@ class Remediator:
             await self._keep_waiting(run_key, stored, case, reason)
         else:
             sentence = f"would {action_of(step)} now, but the mode is dry_run" if verdict is Verdict.DRY_RUN else reason
-            await self._end_run(run_key, stored, verdict, sentence, is_fixed=case.has_recovered or not case.spec.confirm)
+            await self._end_run(run_key, stored, verdict, sentence, case)
 
     def _note_times(self, identity: str, case: RemediationInput) -> None:
         if delay_reason(case):
@@ -431,13 +431,15 @@ class Remediator:
             polling = Polling(WRITE_RETRY_TIMEOUT_S, RETRY_DELAY_S)
             await polling.retry(lambda: self._write(run_key, _after_step(run, message), stored.index), CoordinationError)
 
-    async def _end_run(self, run_key: RunKey, stored: IndexedRun, verdict: Verdict, sentence: str, *, is_fixed: bool) -> None:
+    async def _end_run(self, run_key: RunKey, stored: IndexedRun, verdict: Verdict, sentence: str, case: RemediationInput) -> None:
+        is_fixed = case.has_recovered or not case.spec.confirm
         run = stored.run
         past = tuple(
             replace(past_run, helped=HELPED_BY_VERDICT.get(verdict)) if past_run.identity == run.identity else past_run
             for past_run in run.past
         )
         ended = replace(run, end=verdict, sentence=sentence[:MAX_MESSAGE_LENGTH], past=past, waiting_for="", replaces=None)
+        ended = replace(ended, is_unconfirmed=verdict is Verdict.HELPED and not case.spec.confirm)
         if verdict is Verdict.OVER and is_fixed and run.replaces is not None and self._is_recent(run.replaces.identity):
             ended = StoredRun(**asdict(run.replaces), end=Verdict.HELPED, past=past)
         if await self._write(run_key, ended, stored.index):

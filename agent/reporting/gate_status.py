@@ -31,24 +31,25 @@ def gate_status(gate: GateSpec, decision: GateDecision, checks: ReportsByNeed, n
         name=gate.name,
         state=decision.state.value,
         since_wall_s=wall_s - max(0.0, observer_elapsed_s(decision.since, now)),
-        sentence=_sentence(decision),
+        sentence=_sentence(decision, needs),
         opens_in_s=decision.opens_in_s,
         needs=tuple(sorted(needs, key=lambda need: not need.blocks)),
     )
 
 
-def health_text(state: str) -> str:
-    """Translate `NeedStatus.state` into the terms that checks use."""
-    return {_STATE_NAMES[True]: "healthy", _STATE_NAMES[False]: "unhealthy"}.get(state, "in an unknown state")
+def health_text(need: NeedStatus) -> str:
+    """Translate the state of a requirement into the terms that checks use."""
+    if need.is_degraded:
+        return "degraded"
+    return {_STATE_NAMES[True]: "healthy", _STATE_NAMES[False]: "unhealthy"}.get(need.state, "in an unknown state")
 
 
-def _sentence(decision: GateDecision) -> str:
+def _sentence(decision: GateDecision, needs: list[NeedStatus]) -> str:
     if decision.state is GateState.OPEN:
         return "all required checks are healthy"
     if decision.opens_in_s is not None:
         return f"all required checks are healthy; the gate opens in {format_elapsed(decision.opens_in_s)} if they stay so"
-    states = {name: health_text(_STATE_NAMES[decision.components[name].is_healthy]) for name in decision.blocking}
-    return "; ".join(f"{name} is {state}" for name, state in states.items())
+    return "; ".join(f"{need.name} is {health_text(need)}" for need in needs if need.blocks)
 
 
 def _need_status(component: Component, decision: GateDecision, checks: Mapping[str, ReportedCheck], wall_s: float) -> NeedStatus:
@@ -58,6 +59,8 @@ def _need_status(component: Component, decision: GateDecision, checks: Mapping[s
     need = NeedStatus(
         component.name, _STATE_NAMES[health.is_healthy], blocks, wall_s - health.duration_s, "; ".join(messages[:MAX_MESSAGES])
     )
+    statuses = {check.status for check in checks.values()}
+    need = replace(need, is_degraded=health.is_healthy is False and Status.DEGRADED in statuses and Status.UNHEALTHY not in statuses)
     return _with_advice(need, component, health, checks) if blocks else need
 
 

@@ -49,9 +49,12 @@ def readiness_of(group: GroupStatus, view: View, wall_s: float) -> ReadinessStat
     reports = {name: view.members[name].preconditions or PreconditionReport() for name in nodes}
     times = [report.tested_wall_s for report in reports.values() if report.tested_wall_s is not None]
     untested = [name for name, report in reports.items() if not _is_complete(report, group.epoch)]
-    gaps = [*dict.fromkeys(_not_passed(group, candidate)), *([f"the tests on {', '.join(untested)}"] if untested else [])]
+    gaps = [
+        *(f"the test {name}" for name in dict.fromkeys(_not_passed(group, candidate))),
+        *([f"the tests on {', '.join(untested)}"] if untested else []),
+    ]
     if gaps or candidate not in reports:
-        sentence = f"Failover to {candidate} is possible, but not confirmed by {', '.join(gaps) or 'its tests'}"
+        sentence = f"Failover to {candidate} is possible, but has yet to pass {', '.join(gaps) or 'its tests'} (see quorate doctor)"
         return ReadinessStatus(candidate=candidate, sentence=sentence)
     includes_client = any(report.client is not None and candidate in report.client.works_on for report in reports.values())
     age = format_elapsed(max(0.0, wall_s - min(times)))

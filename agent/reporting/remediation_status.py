@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from agent.coordination.remediation_runs import IndexedRun, StoredPause, StoredRun
-from agent.policies.remediation import ALERT_GONE, Verdict
+from agent.policies.remediation import Verdict
 from agent.reporting.status import RemediationsStatus, RemediationStatus
 
 END_STATES: Mapping[Verdict, str] = {
@@ -39,4 +39,4 @@ def _status(name: str, node: str, run: StoredRun) -> RemediationStatus:
         state = "asks" if run.is_asking else "open"
     sentence = "; ".join(filter(None, (run.sentence, run.waiting_for)))
     progress = (run.arrived_wall_s, run.next_step, run.approved_by)
-    return RemediationStatus(run.identity, name, node, run.alert, state, sentence, *progress, is_unconfirmed=run.sentence == ALERT_GONE)
+    return RemediationStatus(run.identity, name, node, run.alert, state, sentence, *progress, is_unconfirmed=run.is_unconfirmed)

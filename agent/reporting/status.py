@@ -128,6 +128,8 @@ class NeedStatus:
     todo: str = ""
     suggests_rerun: bool = False
     """Whether `todo` only explains how to run the check again."""
+    is_degraded: bool = False
+    """Whether it is `not well` although no node reports it as unhealthy."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -114,7 +114,7 @@ def _changes(status: GateStatus, states: dict[str, str]) -> Iterator[str]:
         if (need.blocks or need.name in states) and states.get(need.name) != need.state:
             states[need.name] = need.state
             todo = f". {need.todo}" if need.blocks and need.todo and not need.suggests_rerun else ""
-            yield f"  {need.name} is {health_text(need.state)}: {need.sentence}{todo}"
+            yield f"  {need.name} is {health_text(need)}: {need.sentence}{todo}"
 
 
 def gate_lines(status: GateStatus, wall_s: float) -> Iterator[str]:
@@ -122,7 +122,7 @@ def gate_lines(status: GateStatus, wall_s: float) -> Iterator[str]:
     yield f"gate {status.name} has been {status.state} for {format_elapsed(wall_s - status.since_wall_s)}: {status.sentence}"
     blocking = [need for need in status.needs if need.blocks]
     for need in blocking:
-        yield f"  {need.name} has been {health_text(need.state)} for {format_elapsed(wall_s - need.since_wall_s)}"
+        yield f"  {need.name} has been {health_text(need)} for {format_elapsed(wall_s - need.since_wall_s)}"
         todo = "" if need.suggests_rerun else need.todo
         yield from (f"    {line}" for line in (need.sentence, todo) if line)
     if any(need.suggests_rerun for need in blocking):

@@ -121,7 +121,8 @@ def test_step_has_helped_if_the_check_is_healthy_again() -> None:
 def test_without_confirming_checks_a_run_claims_only_that_the_alert_is_gone() -> None:
     run = replace(RUN, next_step=1, step_ended_at=NOW.after(-200), alert_missing_since=NOW.after(-181))
     verdict, sentence = evaluate(replace(with_evidence(is_active=False), spec=replace(SPEC, confirm={}), run=run))
-    (status,) = remediation_statuses({("shop", "edge1"): IndexedRun(StoredRun("r1", "Down", 0.0, end=verdict, sentence=sentence), 1)})
+    ended = StoredRun("r1", "Down", 0.0, end=verdict, sentence=sentence, is_unconfirmed=True)
+    (status,) = remediation_statuses({("shop", "edge1"): IndexedRun(ended, 1)})
     assert status.state == "helped"
     assert format_run(status, 5.0) == "r1  shop on edge1 (alert Down, 5 s ago), ended: the alert is gone, but no check confirms a repair"
 

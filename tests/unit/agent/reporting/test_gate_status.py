@@ -14,7 +14,7 @@ NODES = ("n1", "n2", "n3")
 GATE = GateSpec("ha", Requirement(2, (Component("east", ("n1",)), Component("west/main", NODES))), 60.0)
 HEALTHY = ReportedCheck(Status.HEALTHY, 90, "it is ready")
 DOWN = ReportedCheck(Status.UNHEALTHY, 30, "nobody answers")
-IS_HEALTHY = {Status.HEALTHY: True, Status.UNHEALTHY: False}
+IS_HEALTHY = {Status.HEALTHY: True, Status.DEGRADED: False, Status.UNHEALTHY: False}
 
 
 def status(**west: ReportedCheck) -> GateStatus:
@@ -41,6 +41,12 @@ def test_blocking_need_is_listed_first_with_its_age_and_next_step() -> None:
         ),
         NeedStatus("east", "well", blocks=False, since_wall_s=WALL_S - 90),
     )
+
+
+def test_degraded_check_is_not_called_unhealthy() -> None:
+    slow = ReportedCheck(Status.DEGRADED, 30, "it is slow")
+    assert status(n1=slow, n2=slow).sentence == "west/main is degraded"
+    assert status(n1=slow, n2=DOWN).sentence == "west/main is unhealthy"
 
 
 def test_unreachable_nodes_are_named_in_an_unknown_gate() -> None:

@@ -25,7 +25,7 @@ Downtimes = dict[str, list[Comparison] | None]
 
 def read_downtimes(lab: Lab, start_ns: int, end_ns: int) -> Downtimes:
     """Compare the outages while the client was writing. One that has not ended is only in `uptime`."""
-    ledger = lab.client.ledger()
+    ledger = _ledger_until(lab, end_ns)
     late = lab.client.samples().late
     plan = lab.client.plan
     retry_s = plan.timeout_s + len(plan.targets) * plan.every_s
@@ -47,18 +47,17 @@ def read_downtimes(lab: Lab, start_ns: int, end_ns: int) -> Downtimes:
 def check_downtimes(reasons: DowntimeDiffers, downtimes: Downtimes) -> Iterator[str]:
     """Yield a message for each difference that the scenario does not explain."""
     for name, comparisons in downtimes.items():
-        may_be_shorter = reasons.shorter or (name == "uptime" and reasons.shorter_in_uptime)
-        if comparisons is None and not may_be_shorter:
+        if comparisons is None and not reasons.shorter:
             yield f"downtime: no agent reports its {name}"
         for each in comparisons or ():
-            if not each.agrees and not (reasons.longer if each.reported_s > each.client_s else may_be_shorter):
+            if not each.agrees and not (reasons.longer if each.reported_s > each.client_s else reasons.shorter):
                 yield f"downtime at {each.start_s:g} s: {name} reports {each.reported_s:g} s, and the client had {each.client_s:g} s"
 
 
 def check_messages(lab: Lab, start_ns: int, end_ns: int, lost_rows: int | None) -> Iterator[str]:
     """Yield each fault of the notifications so far. An outage that the agents cannot measure is excused here too."""
     plan = lab.client.plan
-    rows = [*lab.client.ledger(), AcknowledgedRow(0, end_ns, end_ns)]
+    rows = [*_ledger_until(lab, end_ns), AcknowledgedRow(0, end_ns, end_ns)]
     found = client_gaps(rows, lab.client.samples().late, plan.timeout_s + len(plan.targets) * plan.every_s)
     gaps = with_smart_shutdowns(found, [at_ns / 1e9 for host in lab.members() for at_ns in host.smart_shutdowns_ns])
     heard = [
@@ -73,6 +72,10 @@ def check_messages(lab: Lab, start_ns: int, end_ns: int, lost_rows: int | None) 
     if not reasons.longer:
         yield from messages.false_outages(gaps, heard)
     yield from messages.unreported_loss(lost_rows, heard)
+
+
+def _ledger_until(lab: Lab, end_ns: int) -> list[AcknowledgedRow]:
+    return [row for row in lab.client.ledger() if row.at_ns < end_ns]
 
 
 def _history(lab: Lab) -> list[Period] | None:

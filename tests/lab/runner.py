@@ -121,9 +121,10 @@ def run(
             lab.start()
             start_ns = now_ns()
             counts = _count_instabilities(lab)
-            first_step_ns, timeouts = _execute_steps(lab, start_ns)
-            elections, periods = (after - before for before, after in zip(counts, _count_instabilities(lab), strict=True))
-            outcome = Outcome(name, coordinator_elections=elections, failsafe_periods=periods)
+            outcome = Outcome(name)
+            first_step_ns, timeouts = _execute_steps(lab, outcome, start_ns)
+            increases = (after - before for before, after in zip(counts, _count_instabilities(lab), strict=True))
+            outcome.coordinator_elections, outcome.failsafe_periods = increases
             _fill_outcome(lab, outcome, start_ns, first_step_ns or start_ns, timeouts)
         finally:
             if logs is not None:
@@ -151,7 +152,7 @@ def _keep_running(lab: Lab, outcome: Outcome, until: threading.Event) -> None:
         until.wait()
 
 
-def _execute_steps(lab: Lab, start_ns: int) -> tuple[int | None, list[str]]:
+def _execute_steps(lab: Lab, outcome: Outcome, start_ns: int) -> tuple[int | None, list[str]]:
     """Execute each step when it is due, and wait for the scenario's end.
 
     Return the time of the first step, and a message for each wait that timed out.
@@ -166,6 +167,8 @@ def _execute_steps(lab: Lab, start_ns: int) -> tuple[int | None, list[str]]:
         if step.after is not None and not _wait_for_event(lab, step.after, leader, since_ns):
             timeouts.append(f"{step.name}: not done, there was no `{step.after.value}` within {_event_timeout_s(lab, step.after):g} s")
             break
+        if step.ends_reports:
+            _compare_reports(lab, outcome, start_ns, now_ns())
         leader = lab.leader()
         first_step_ns = first_step_ns or now_ns()
         if step.phase is not None:
@@ -289,11 +292,17 @@ def _fill_outcome(lab: Lab, outcome: Outcome, start_ns: int, first_step_ns: int,
         lab.alert_recorder.stop()
         outcome.alerts = sorted(lab.alert_recorder.fired)
         outcome.alerted_after_s = measures.alerted_after_s(ledger, lab.alert_recorder.fired.values())
-    _fill_downtimes(lab, outcome, start_ns, stopped_ns)
-    _fill_message_faults(lab, outcome, start_ns, stopped_ns)
+    _compare_reports(lab, outcome, start_ns, stopped_ns)
     outcome.timeline = build_timeline(lab, samples, start_ns)
     outcome.failed = [*timeouts, *lab.script_failures, *check_expectations(lab.scenario, outcome)]
     outcome.ok = not outcome.failed
+
+
+def _compare_reports(lab: Lab, outcome: Outcome, start_ns: int, end_ns: int) -> None:
+    """Compare the agents' reports with the client, unless a step has already done that."""
+    if not outcome.downtimes:
+        _fill_downtimes(lab, outcome, start_ns, end_ns)
+        _fill_message_faults(lab, outcome, start_ns, end_ns)
 
 
 def _fill_downtimes(lab: Lab, outcome: Outcome, start_ns: int, end_ns: int) -> None:

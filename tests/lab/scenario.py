@@ -178,7 +178,6 @@ class DowntimeDiffers(StrictModel):
 
     longer: str = ""
     shorter: str = ""
-    shorter_in_uptime: str = ""
 
 
 class Script(StrictModel):

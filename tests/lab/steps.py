@@ -129,7 +129,7 @@ OPTIONAL_KEYS: Mapping[Fault, tuple[str, ...]] = {
     Fault.COORDINATOR_UP: HOST,
     Fault.DNS_DOWN: ("stay",),
 }
-COMMON_KEYS = frozenset({"at", "wait", "after", "phase", "fault", "command", "shell"})
+COMMON_KEYS = frozenset({"at", "wait", "after", "phase", "ends_reports", "fault", "command", "shell"})
 SELECTORS = ("host", "a", "b", "from_", "to")
 
 _SHARE = re.compile(r"([0-9]{1,2}|100)%", re.ASCII)
@@ -186,6 +186,8 @@ class Step(StrictModel):
     after: Event | None = None
     phase: Annotated[str, Field(min_length=1)] | None = None
     """The name of a phase that starts with this step. The phase's longest outage is reported under this name."""
+    ends_reports: bool = False
+    """Whether no agent can report downtime after this step, so that the reports are compared with the client before it."""
     fault: Fault | None = None
     command: str | None = None
     shell: str | None = None

@@ -71,3 +71,8 @@ def test_alerts_and_panels_read_only_metrics_that_exist() -> None:
     queried = {name for text in texts("alerts/", "grafana/") for name in METRIC_NAME.findall(text)}
     exported = {f"{name}{suffix}" for name in metrics() for suffix in ("", "_total", "_bucket", "_sum", "_count", "_created")}
     code.assert_no_problems(f"{name}: queried by an alert or a panel, but never exported" for name in sorted(queried - exported))
+
+
+def test_at_most_ten_scenarios_are_exempt_from_the_comparison_of_downtimes() -> None:
+    exempt = [file.stem for file in (code.ROOT / "tests/lab/scenarios").rglob("*.yaml") if "\ndowntime_differs:" in file.read_text("utf-8")]
+    assert 0 < len(exempt) <= 10, exempt

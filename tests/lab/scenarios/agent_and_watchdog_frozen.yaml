@@ -10,4 +10,4 @@ steps:
 until: 11s
 expect: {fenced_after_s_max: 2.6, writable_overlap_s_max: 0, leader_changes: 1, all_streaming: true}
 downtime_differs:
-  longer: The client still reaches the old primary, while the majority cannot and counts it as down.
+  longer: Only the frozen agent could have seen that the client still reached the old primary.

@@ -12,6 +12,3 @@ steps:
   - {at: 17s, fault: heal}
 until: 20s
 expect: {crashes_min: 2, acknowledged_lost_max: 0, writable_overlap_s_max: 0, all_streaming: true}
-downtime_differs:
-  longer: The restarted agent dates the first outage from when it last saw the primary serve.
-  shorter: No agent runs throughout the second outage.

@@ -9,5 +9,3 @@ steps:
   - {at: 6s, fault: kill_agent_during, host: h1, during: RejoinService/settings}
 until: 20s
 expect: {crashes_min: 1, writable_overlap_s_max: 0, leader_changes: 1, all_streaming: true}
-downtime_differs:
-  longer: The client still reaches the old primary, while the majority cannot and counts it as down.

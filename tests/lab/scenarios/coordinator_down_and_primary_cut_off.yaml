@@ -9,5 +9,3 @@ steps:
   - {at: 10s, fault: heal}
 until: 13s
 expect: {fenced_after_s_max: 2.6, writable_overlap_s_max: 0, leader_changes_max: 1, all_streaming: true}
-downtime_differs:
-  longer: The client still reaches the old primary, while the majority cannot and counts it as down.

@@ -38,5 +38,3 @@ steps:
       eventually rebuild main
 until: whole
 expect: {writable_overlap_s_max: 0}
-downtime_differs:
-  longer: The restored coordinator has no record of the time in which the winner served.

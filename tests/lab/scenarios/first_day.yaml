@@ -97,10 +97,8 @@ steps:
   - {at: 1s, host: [standby, leader], shell: "pkill -TERM -f '[a]gent agent --config'; pkill -TERM -f '[a]gent watchdog'; sleep 3"}
   - {at: 1s, host: h1, shell: "quorate resume main --reason upgraded"}
   - {after: whole, phase: quorate leaves, host: h1, shell: "quorate status; quorate pause main --reason bye --yes"}
-  - {at: 1s, fault: quorate_down, host: [h1, h2, h3]}
+  - {at: 1s, ends_reports: true, fault: quorate_down, host: [h1, h2, h3]}
   - {at: 1s, host: [h1, h2, h3], shell: "quorate leave main; test -z \"$(psql -XAtc 'SHOW synchronous_standby_names')\""}
   - {after: whole, host: h3, shell: "! grep removed $LAB/archive.log; ls $LAB/archive | tail -1"}
 until: whole
 expect: {acknowledged_lost_max: 0, writable_overlap_s_max: 0, all_streaming: true}
-downtime_differs:
-  shorter: No agent runs at the end, so none can report.

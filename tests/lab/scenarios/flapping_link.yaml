@@ -12,5 +12,3 @@ steps:
   - {at: 19s, fault: heal}
 until: 22s
 expect: {writable_overlap_s_max: 0, all_streaming: true}
-downtime_differs:
-  longer: The client still reaches the old primary, while the majority cannot and counts it as down.

@@ -10,5 +10,3 @@ steps:
   - {after: whole, wait: 3s, host: h1, shell: was_only_suspended}
 until: 2s
 expect: {leader_changes: 0, acknowledged_lost_max: 0, writable_overlap_s_max: 0, all_streaming: true, outage_s_max: 5.5}
-downtime_differs:
-  longer: The client still reaches the primary until its deadline, while the other nodes cannot and count it as down.

@@ -11,5 +11,3 @@ steps:
   - {at: 1s, fault: host_up, host: [h1, h2]}
 until: whole
 expect: {acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 1, all_streaming: true}
-downtime_differs:
-  shorter_in_uptime: While every agent is down, the time counts as not observed.

@@ -6,5 +6,3 @@ steps:
   - {after: alert, fault: host_up, host: [h1, h2, h3]}
 until: whole
 expect: {acknowledged_lost_max: 0, writable_overlap_s_max: 0, all_streaming: true, critical_alerts: [QuorateGroupSilent]}
-downtime_differs:
-  shorter_in_uptime: While every agent is down, the time counts as not observed.

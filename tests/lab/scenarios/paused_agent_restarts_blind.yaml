@@ -14,5 +14,3 @@ steps:
   - {wait: 5s, host: h2, shell: eventually quorate resume main}
 until: whole
 expect: {acknowledged_lost_max: 0, writable_overlap_s_max: 0, all_streaming: true}
-downtime_differs:
-  shorter_in_uptime: The outage begins during a pause, which counts as maintenance.

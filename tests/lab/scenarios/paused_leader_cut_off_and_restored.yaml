@@ -26,5 +26,4 @@ steps:
 until: whole
 expect: {writable_overlap_s_max: 0, leader_changes: 1, all_streaming: true}
 downtime_differs:
-  longer: The client still reaches the old primary, while the majority cannot and counts it as down.
-  shorter_in_uptime: The outage begins during a pause, which counts as maintenance.
+  longer: The only node that saw the client commit during the partition loses power before it can report that.

@@ -19,5 +19,3 @@ steps:
   - {at: 30s, host: h2, shell: "eventually rebuild_until_healthy"}
 until: whole
 expect: {acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 1, all_streaming: true}
-downtime_differs:
-  shorter_in_uptime: The outage begins during a pause, which counts as maintenance.

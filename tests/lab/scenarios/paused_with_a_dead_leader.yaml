@@ -10,5 +10,3 @@ steps:
   - {at: 6s, host: h3, shell: "quorate resume main; quorate history | grep 'storage work'"}
 until: takeover
 expect: {outage_s_max: 20, acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 1, all_streaming: true, told_off_s_max: 0.5}
-downtime_differs:
-  shorter_in_uptime: The outage begins during a pause, which counts as maintenance.

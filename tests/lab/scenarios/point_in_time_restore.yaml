@@ -51,5 +51,3 @@ steps:
   - {after: whole, host: [h1, h2, h3], shell: "prints '101|' sql \"SELECT count(*), to_regclass('later') FROM orders\""}
 until: whole
 expect: {writable_overlap_s_max: 0, leader_changes: 1, all_streaming: true}
-downtime_differs:
-  shorter_in_uptime: The outage begins during a pause, which counts as maintenance.

@@ -8,5 +8,3 @@ steps:
   - {at: 8s, after: takeover, fault: heal}
 until: 11s
 expect: {fenced_after_s_max: 2.6, writable_overlap_s_max: 0, leader_changes: 1, all_streaming: true}
-downtime_differs:
-  longer: The client still reaches the old primary, while the majority cannot and counts it as down.

@@ -26,5 +26,3 @@ steps:
   - {after: whole, host: [h1, h2, h3], shell: "eventually prints 11 sql 'SELECT count(*) FROM orders'"}
 until: whole
 expect: {writable_overlap_s_max: 0, leader_changes: 1, all_streaming: true}
-downtime_differs:
-  shorter_in_uptime: With an empty coordinator, the survivor cannot know whether the others serve clients, so that time is not observed.

@@ -12,5 +12,3 @@ steps:
   - *switchover
 until: whole
 expect: {crashes_min: 3, outage_s_max: 8, acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 3, all_streaming: true}
-downtime_differs:
-  longer: The restarted agent dates an outage from when it last saw the primary serve.

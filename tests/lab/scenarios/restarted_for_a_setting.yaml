@@ -13,5 +13,3 @@ steps:
   - {after: whole, host: [h1, h2, h3], shell: "test $(psql -XAtc 'SHOW max_connections') = 250"}
 until: whole
 expect: {outage_s_max: 5, acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 1, all_streaming: true}
-downtime_differs:
-  shorter: Commits wait for the restarting standby for about a second, which ends before it is reported.

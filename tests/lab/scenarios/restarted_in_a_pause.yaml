@@ -11,5 +11,3 @@ steps:
   - {after: whole, fault: kill_service, host: leader}
 until: takeover
 expect: {outage_s_max: 5, acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 1, all_streaming: true}
-downtime_differs:
-  shorter_in_uptime: The outage begins during a pause, which counts as maintenance.

@@ -25,5 +25,3 @@ steps:
   - {at: 40s, host: [h2, h3], shell: "prints 11 sql 'SELECT count(*) FROM orders'"}
 until: 41s
 expect: {acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 1}
-downtime_differs:
-  shorter_in_uptime: While every agent is down, the time counts as not observed.

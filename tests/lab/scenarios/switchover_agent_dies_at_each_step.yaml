@@ -24,6 +24,3 @@ steps:
   - {after: whole, fault: heal}
 until: whole
 expect: {crashes_min: 6, acknowledged_lost_max: 0, writable_overlap_s_max: 0, all_streaming: true}
-downtime_differs:
-  shorter: A new leader whose agent restarts during its promotion writes no history entry.
-  longer: That agent dates an outage from when it last saw the primary serve.

@@ -35,5 +35,3 @@ expect:
     isolated: {outage_s_max: 60, acknowledged_lost_max: 0}
     lost: {outage_s_max: 75, acknowledged_lost_max: 20}
     returned: {acknowledged_lost_max: 0}
-downtime_differs:
-  longer: The client still reaches the old primary, while the majority cannot and counts it as down.

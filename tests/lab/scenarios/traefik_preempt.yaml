@@ -14,5 +14,3 @@ steps:
   - {at: 6s, fault: heal}
 until: 12s
 expect: {outage_s_max: 2, vip_overlap_s_max: 0, leader_changes: 2, all_streaming: true}
-downtime_differs:
-  longer: The service is observed through its agent, and keeps serving while that restarts.

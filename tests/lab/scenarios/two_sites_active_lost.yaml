@@ -53,5 +53,3 @@ expect:
     booted: {outage_s_max: 5, acknowledged_lost_max: 0}
     link_returned: {outage_s_max: 5, acknowledged_lost_max: 0}
     failback: {outage_s_max: 15, acknowledged_lost_max: 0}
-downtime_differs:
-  shorter_in_uptime: The standby site cannot tell a lost site from a failed link, so that time counts as not observed.

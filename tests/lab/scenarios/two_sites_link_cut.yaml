@@ -43,5 +43,3 @@ steps:
   - {after: whole, host: e1, shell: "eventually sql 'TABLE written_in_west'"}
 until: whole
 expect: {writable_overlap_s_min: 1, overlap_after_heal_s_max: 5, leader_changes: 1, all_streaming: true}
-downtime_differs:
-  longer: The client still reaches the old primary, while the majority cannot and counts it as down.

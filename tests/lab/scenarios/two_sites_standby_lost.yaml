@@ -35,5 +35,3 @@ expect:
     host_lost: {outage_s_max: 15}
     power_cut: {outage_s_max: 90}
     returned: {outage_s_max: 2, acknowledged_lost_max: 0}
-downtime_differs:
-  shorter_in_uptime: The standby site cannot tell a lost site from a failed link, so that time counts as not observed.

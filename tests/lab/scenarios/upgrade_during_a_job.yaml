@@ -34,5 +34,3 @@ steps:
   - {after: whole, host: [h1, h2, h3], shell: "prints 100 sql 'SELECT count(*) FROM orders'; quorate backup list main"}
 until: whole
 expect: {writable_overlap_s_max: 0, leader_changes: 0, all_streaming: true, phases: {upgrade: {outage_s_max: 1}}}
-downtime_differs:
-  shorter_in_uptime: The outage begins during a pause, which counts as maintenance.

@@ -28,10 +28,8 @@ steps:
   - {after: whole, phase: switchover to the new version, host: h3, shell: "quorate switchover main --to h3 --reason back --yes"}
   - {after: whole, phase: failover from the new version to the old one, fault: kill_service, host: h3}
   - {after: takeover, host: h3, shell: "true"}
-  - {after: whole, phase: the last host is downgraded, host: h3, shell: "install_version released"}
+  - {after: whole, phase: the last host is downgraded, ends_reports: true, host: h3, shell: "install_version released"}
   - {after: whole, phase: failover in the old version, fault: kill_service, host: leader}
   - {after: takeover, host: h3, shell: "true"}
 until: whole
 expect: {acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 5, all_streaming: true}
-downtime_differs:
-  shorter_in_uptime: All hosts end with a release that has no uptime command.

@@ -511,9 +511,9 @@ class GroupRuntimeState:
 
     def members_to_probe(self, now: Instant) -> tuple[str, ...]:
         """Return the members whose agents are unreachable, if there is no trusted lease. Any of them could then be a primary."""
-        if self.reading is None or self.trusted_record is not None:
+        if self.trusted_record is not None:
             return ()
-        members = self.reading.members
+        members = (self.reading or EMPTY_READING).members
         return tuple(name for name in self.group.members if name != self.node and not is_fresh(members.get(name), self.group.renew_s, now))
 
     # ------------------------------------------------------------------ outputs

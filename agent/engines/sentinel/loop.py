@@ -31,6 +31,7 @@ from agent.engines.sentinel.switchover import Switchover
 from agent.engines.sentinel.watch import SentinelWatch
 from agent.reporting.events import EventLog
 from agent.reporting.explanation import Explanation
+from agent.reporting.outage_events import describe_loss
 from agent.reporting.status import GroupStatus
 from agent.reporting.usable_roles import UsableRoles
 from agent.reporting.write_availability import WriteAvailability, WritesListener, next_availability
@@ -163,11 +164,12 @@ class SentinelLoop:
                 EventKind.SITUATION_CHANGED, f"{current.sentence} (state: {previous.situation.value} -> {current.situation.value})"
             )
         if current.choice is not None and current.choice.address != self._logged_master:
+            loss, fields = describe_loss(None, is_possible=bool(self._logged_master))  # Sentinel never waits for the old master's writes
+            exception = " unless this was a quorate switchover" if loss else ""  # only the node that runs one knows of it
             self._logged_master = current.choice.address
             node_text = current.leader or "not a member"
-            self._log_event(
-                EventKind.LEADER_CHANGED, f"Sentinel reports {current.choice.address} ({node_text}) as the master{self.drill_note()}"
-            )
+            sentence = f"Sentinel reports {current.choice.address} ({node_text}) as the master{loss}{exception}{self.drill_note()}"
+            self._audit.note(EventKind.LEADER_CHANGED, self._group, current.choice.epoch, sentence, **fields)
         self._observe_writes()
 
     def _observe_writes(self) -> None:

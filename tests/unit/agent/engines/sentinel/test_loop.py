@@ -84,6 +84,13 @@ def test_each_change_of_master_or_state_is_logged_once(harness: SentinelHarness)
     assert harness.loop.explain().situation == "agreed"
 
 
+def test_change_of_master_says_that_writes_may_be_lost(harness: SentinelHarness) -> None:
+    harness.report_masters(R1_ADDRESS, R1_ADDRESS, R1_ADDRESS)
+    harness.report_masters(R2_ADDRESS, R2_ADDRESS, R2_ADDRESS, epoch=2)
+    changes = [event for event in harness.audit.recent() if event.kind is EventKind.LEADER_CHANGED]
+    assert [event.fields.get("is_loss_possible") for event in changes] == [None, True]
+
+
 def test_sentinels_are_polled_more_often_during_a_failover(harness: SentinelHarness) -> None:
     harness.report_masters(R1_ADDRESS, R1_ADDRESS, R1_ADDRESS)
     assert harness.loop._poll_interval_s() == harness.loop.settings.every

@@ -181,7 +181,7 @@ def _reported_outage_start(view: View, now: Instant) -> Instant | None:
 def _outage_start_before_restart(
     last_seen: TimedMark, view: View, observation: WriteObservation, now: Instant, wall_s: float
 ) -> Instant | None:
-    """Return the start of an outage that the previous agent process saw or, if it saw none, the last renewal that it recorded.
+    """Return the start of an outage that the previous agent process saw or, if it saw none, a time before its next renewal was due.
 
     Return None if the epoch has changed or the lease has been renewed more than once since then. If clients are served, only a short
     restart counts, because the outage may have ended at any time during it.
@@ -192,7 +192,8 @@ def _outage_start_before_restart(
     inherited_wall_s = view.inherited_outage_wall_s
     if observation.accepts_writes and (inherited_wall_s is None or wall_s - last_seen.wall_s > view.group.terms.ttl_s):
         return None
-    return now.after(min(0.0, (last_seen.wall_s if inherited_wall_s is None else inherited_wall_s) - wall_s))
+    start_wall_s = last_seen.wall_s + view.group.renew_s / 2 if inherited_wall_s is None else inherited_wall_s
+    return now.after(min(0.0, start_wall_s - wall_s))
 
 
 def _doubt_since(service: WriteAvailability) -> Instant | None:

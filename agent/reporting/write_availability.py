@@ -252,8 +252,8 @@ def _from_heartbeat(member: MemberView, group: GroupSpec) -> WriteObservation:
 def _observe_leader(view: View, name: str, now: Instant) -> WriteObservation:
     """Determine whether the leader accepts writes, from its agent's report and from this node's own probe of its server.
 
-    A report that the leader refuses writes always takes precedence. Otherwise the more recent of the two is used, except that a failed
-    probe overrides the report if the other voters cannot use the leader either.
+    A report that the leader refuses writes takes precedence, unless it has been promoted since. Otherwise the more recent of the two is
+    used, except that a failed probe overrides the report if the other voters cannot use the leader either.
     """
     member = view.members.get(name)
     probe = view.observation
@@ -268,7 +268,10 @@ def _observe_leader(view: View, name: str, now: Instant) -> WriteObservation:
         return reported or WriteObservation(
             name, now, f"agent is unreachable, and {view.node} cannot probe the service", accepts_writes=None
         )
-    if reported is not None and reported.accepts_writes is False:
+    is_promoted = (
+        member is not None and member.state is ServiceState.STANDBY and observer_elapsed_s(member.heartbeat_at, probe.probed_at) > 0
+    )
+    if reported is not None and reported.accepts_writes is False and not (probe.writable and is_promoted):
         return reported
     if probe.writable:
         is_later = reported is not None and observer_elapsed_s(probe.probed_at, reported.at) > 0

@@ -688,7 +688,7 @@ async def test_restarted_agent_reports_the_takeover_that_it_had_begun(harness: H
             await harness.history()
     changes = [entry for entry in await harness.history() if entry.epoch == 4 and entry.reason is not HistoryReason.BACK]
     assert [(entry.reason, entry.previous_leader, entry.lost_bytes, entry.duration_s) for entry in changes] == [
-        (reason, "pg1", 512, 3.0) for reason in reasons
+        (reason, "pg1", 512, 2.5) for reason in reasons
     ]
     assert [event.fields["lost_bytes"] for event in harness.audit.recent() if event.kind is EventKind.LEADER_CHANGED] == [512] * len(
         reasons

@@ -39,8 +39,8 @@ def test_leader_change_time_is_set_only_when_a_different_node_takes_over() -> No
 @pytest.mark.parametrize(
     ("mark", "state", "since_s"),
     [
-        (HighWaterMark(3, 7), ServiceState.DOWN, 240.0),
-        (HighWaterMark(3, 6), ServiceState.DOWN, 240.0),
+        (HighWaterMark(3, 7), ServiceState.DOWN, 239.5),
+        (HighWaterMark(3, 6), ServiceState.DOWN, 239.5),
         (HighWaterMark(3, 5), ServiceState.DOWN, 0.0),
         (HighWaterMark(2, 7), ServiceState.DOWN, 0.0),
         (HighWaterMark(3, 7), ServiceState.PRIMARY, 0.0),
@@ -60,7 +60,7 @@ def test_restarted_agent_counts_downtime_from_the_last_renewal_that_it_saw(
     assert writes.last_outage is None
     served = replace(renewed(view, NOW.after(5.0)), service=replace(view.service, state=ServiceState.PRIMARY, polled_at=NOW.after(5.0)))
     assert watch.observe(served, None, NOW.after(5.0), WALL_S + 5.0).last_outage == (
-        (NOW.after(-240.0), NOW.after(5.0)) if since_s else None
+        (NOW.after(-since_s), NOW.after(5.0)) if since_s else None
     )
 
 

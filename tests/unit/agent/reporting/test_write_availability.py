@@ -54,6 +54,12 @@ def test_standby_uses_its_own_probe_and_the_leaders_heartbeat() -> None:
     assert observed_writes(standby_view(observation=observation_of_leader(writable=False))) == (False, "pg1", "pg1 does not answer")
 
 
+@pytest.mark.parametrize(("state", "age_s", "accepts_writes"), [("standby", 0.9, True), ("standby", 0.0, False), ("starting", 0.9, False)])
+def test_probe_outweighs_a_heartbeat_from_before_the_promotion(state, age_s, accepts_writes) -> None:
+    view = standby_view(members=leader_heartbeat(ServiceState(state), age_s=age_s), observation=observation_of_leader(writable=True))
+    assert observed_writes(view)[0] is accepts_writes
+
+
 def test_node_that_alone_cannot_reach_the_primary_trusts_the_leaders_heartbeat() -> None:
     partitioned = standby_view(
         observation=observation_of_leader(writable=False, since_s=3.0), members=leader_heartbeat(ServiceState.PRIMARY)

@@ -60,6 +60,14 @@ def test_probe_outweighs_a_heartbeat_from_before_the_promotion(state, age_s, acc
     assert observed_writes(view)[0] is accepts_writes
 
 
+@pytest.mark.parametrize(("after_s", "accepts_writes"), [(0.0, None), (6.0, False)])
+def test_silent_agent_of_a_service_is_an_outage_only_once_its_lease_has_run_out(after_s, accepts_writes) -> None:
+    now = NOW.after(after_s)
+    view = standby_view(observation=replace(observation_of_leader(writable=False), probed_at=now))
+    view = replace(view, group=replace(view.group, engine="service"))
+    assert observe_writes(view, None, now).accepts_writes is accepts_writes
+
+
 def test_node_that_alone_cannot_reach_the_primary_trusts_the_leaders_heartbeat() -> None:
     partitioned = standby_view(
         observation=observation_of_leader(writable=False, since_s=3.0), members=leader_heartbeat(ServiceState.PRIMARY)

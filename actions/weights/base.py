@@ -11,6 +11,7 @@ from pydantic import BaseModel, ConfigDict
 
 from actions.base import ActionError
 from actions.proxies.common import AtomicFile
+from agent.toolkit.latencies import Latencies
 from agent.toolkit.option_types import Duration
 
 Weights = Mapping[str, int]
@@ -32,6 +33,11 @@ class WeightOptions(BaseModel):
     def measures(self) -> frozenset[str]:
         """The measurements that `counters` can provide: errors, latency."""
         return frozenset()
+
+    @property
+    def may_be_sticky(self) -> bool:
+        """Whether clients may stay on their side whatever the weights."""
+        return False
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,6 +66,7 @@ class Counters:
     client_errors: int = 0
     unknown: int = 0
     by_weight: int = 0
+    latencies: Latencies | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,6 +75,8 @@ class Reading:
 
     sides: Mapping[str, Counters]
     unobserved: tuple[str, ...]
+    client_connections: int | None = None
+    """The open connections on which a client may be waiting for a side, if the proxy reports them but not its open requests."""
 
 
 Options = TypeVar("Options", bound=WeightOptions)

@@ -13,7 +13,6 @@ import contextlib
 import csv
 import math
 from collections.abc import Iterator, Mapping
-from dataclasses import astuple
 from typing import Annotated, ClassVar
 
 from pydantic import BaseModel, Field
@@ -47,6 +46,10 @@ class HAProxyWeightOptions(WeightOptions):
     @property
     def measures(self) -> frozenset[str]:
         return frozenset({"errors"})
+
+    @property
+    def may_be_sticky(self) -> bool:
+        return True
 
 
 class HAProxyWeights(WeightedProxy[HAProxyWeightOptions]):
@@ -183,4 +186,8 @@ def _total(rows: list[dict[str, str]], *columns: str) -> int:
 
 
 def _sum(totals: list[Counters]) -> Counters:
-    return Counters(*map(sum, zip(*map(astuple, totals), strict=True)))
+    return Counters(
+        requests=sum(total.requests for total in totals),
+        errors=sum(total.errors for total in totals),
+        client_errors=sum(total.client_errors for total in totals),
+    )

@@ -16,12 +16,14 @@ from actions.proxies.common import split_socket
 from actions.weights.base import Counters
 from actions.weights.statuses import Result, grpc_result, http_result
 from agent.toolkit.hosts import with_port
+from agent.toolkit.latencies import Latencies
 from agent.toolkit.resolver import addresses_of
 from agent.toolkit.text import reason_of
 from agent.toolkit.threads import in_thread
 
 MAX_READ_BYTES = 1 << 19
 """If the log has grown by more between two readings, only its end is counted."""
+LATENCY_BOUNDS_S = (0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 20.0, 60.0)
 
 
 class _Entry(NamedTuple):
@@ -51,6 +53,7 @@ class AccessLog:
         self._inode: int | None = None
         self._offset = 0
         self._totals: dict[str, Counter[str]] = {side: Counter() for side in servers}
+        self._latencies = dict.fromkeys(servers, Latencies())
         self._reading: asyncio.Future[None] | None = None
 
     async def counters(self, serving: Collection[str], slow_s: float | None) -> Mapping[str, Counters]:
@@ -65,7 +68,9 @@ class AccessLog:
             raise ActionError(f"cannot count the requests in {self._path} within {self._timeout_s:g} s") from None
         except OSError as error:
             raise ActionError(f"cannot count the requests in {self._path}: {reason_of(error)}") from None
-        return {side: Counters(**totals) for side, totals in self._totals.items()}
+        return {
+            side: Counters(**totals, latencies=None if slow_s is None else self._latencies[side]) for side, totals in self._totals.items()
+        }
 
     async def _sides_by_address(self, serving: Collection[str]) -> Mapping[str, Collection[str]]:
         """Map each logged address to its sides. nginx logs IP addresses, or the upstream's name if it considers all servers down."""
@@ -80,6 +85,7 @@ class AccessLog:
         entries = [_Entry(*values) for line in lines if len(values := line.split("|")) == len(_Entry._fields)]
         if lines and not entries:
             raise ActionError(f"{self._path} has another format. In nginx, use: access_log {self._path} quorate_{self._upstream};")
+        durations_s: dict[str, list[float]] = {side: [] for side in self._servers}
         for entry in entries:
             *failed, last = _attempts(entry.upstream_addr)
             for address in failed:
@@ -92,6 +98,11 @@ class AccessLog:
                 totals["errors"] += result is Result.ERROR
                 totals["client_errors"] += result is Result.CLIENT_ERROR
                 totals["slow"] += slow_s is not None and _last_number(entry.upstream_header_time) > slow_s
+                durations_s[side].append(_last_number(entry.upstream_header_time))
+        bounds_s = sorted({*LATENCY_BOUNDS_S, *filter(None, (slow_s,))})
+        for side, measured_s in durations_s.items():
+            slower = tuple((bound_s, sum(duration_s > bound_s for duration_s in measured_s)) for bound_s in bounds_s)
+            self._latencies[side] += Latencies(len(measured_s), sum(measured_s), slower)
 
     def _new_lines(self) -> list[str]:
         with self._path.open("rb") as file:

@@ -18,7 +18,7 @@ from actions.proxies.options import BaseUrl
 from actions.proxies.traefik import YamlPath
 from actions.proxies.traefik_api import Element, Service, TraefikApi
 from actions.weights.base import HEADER, ProxyState, Reading, WeightedProxy, WeightOptions, Weights, percentages, read_managed_file
-from actions.weights.traefik_metrics import parse_counters
+from actions.weights.traefik_metrics import parse_connections, parse_counters
 from agent.toolkit.option_types import AbsolutePath
 from agent.toolkit.polling import Polling
 from agent.toolkit.security.tls_options import TlsOptions
@@ -52,6 +52,10 @@ class TraefikWeightOptions(WeightOptions, TlsOptions):
     def measures(self) -> frozenset[str]:
         return frozenset({"errors", "latency"})
 
+    @property
+    def may_be_sticky(self) -> bool:
+        return self.sticky
+
 
 class _Child(BaseModel):
     name: str
@@ -81,7 +85,11 @@ class _Service(Service):
         return {name if "@" in name else f"{name}@{provider}" for name in names if name}
 
 
-_ROUTER = TypeAdapter(Element)
+class _Router(Element):
+    using: tuple[str, ...] = ()
+
+
+_ROUTER = TypeAdapter(_Router)
 _SERVICE = TypeAdapter(_Service)
 _SERVICES = TypeAdapter(tuple[_Service, ...])
 
@@ -145,11 +153,19 @@ class TraefikWeights(WeightedProxy[TraefikWeightOptions]):
         if response.status != 200 or "\ntraefik_" not in response.text:
             raise ActionError(f"there are no Traefik metrics at {url} (HTTP {response.status}). Enable them with --metrics.prometheus")
         sides = await in_thread(parse_counters, response.text, self._services, slow_s)
+        connections = await in_thread(parse_connections, response.text, await self._entry_points())
         unobserved = "responses that break off, which Traefik does not count"
         if reason := await self._disproportion_reason():
             sides = {side: replace(counters, by_weight=0) for side, counters in sides.items()}
-            return Reading(sides, (f"{unobserved}; they cannot be inferred from the weights, because {reason}",))
-        return Reading(sides, (f"{unobserved}, unless they are frequent in a step below 100 %",))
+            return Reading(sides, (f"{unobserved}; they cannot be inferred from the weights, because {reason}",), connections)
+        return Reading(sides, (f"{unobserved}, unless they are frequent in a step below 100 %",), connections)
+
+    async def _entry_points(self) -> set[str]:
+        """Return the entry points of the routers that use the split directly."""
+        split = await self._service(self._name)
+        names = () if split is None else split.routers
+        routers = [await self._router(name) for name in names]
+        return {entry_point for router in routers if router is not None for entry_point in router.using}
 
     async def _disproportion_reason(self) -> str:
         """Return why the two sides may get requests out of proportion to their weights, or an empty string if there is no such reason."""
@@ -170,7 +186,7 @@ class TraefikWeights(WeightedProxy[TraefikWeightOptions]):
         parents = [split]
         for parent in parents:  # grows, but has each service only once
             for name in parent.routers:
-                router = await self._api.read(_ROUTER, f"http/routers/{quote(name, safe='@')}")
+                router = await self._router(name)
                 if router is None:
                     continue
                 if not router.is_disabled:
@@ -189,6 +205,9 @@ class TraefikWeights(WeightedProxy[TraefikWeightOptions]):
 
     async def _service(self, name: str) -> _Service | None:
         return await self._api.read(_SERVICE, f"http/services/{name}")
+
+    async def _router(self, name: str) -> _Router | None:
+        return await self._api.read(_ROUTER, f"http/routers/{quote(name, safe='@')}")
 
     async def _all_services(self) -> tuple[_Service, ...]:
         return await self._api.read(_SERVICES, f"http/services?per_page={MAX_SERVICES}") or ()

@@ -2,20 +2,22 @@
 
 from __future__ import annotations
 
+import contextlib
 import math
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import TYPE_CHECKING
 
 from actions.base import ActionError
 from actions.weights.base import Counters
 from actions.weights.statuses import GRPC_UNKNOWN, Result, grpc_result, http_result
-from agent.toolkit.units import format_duration
+from agent.toolkit.latencies import Latencies
 
 if TYPE_CHECKING:
     from prometheus_client.samples import Sample
 
 DURATIONS = "traefik_service_request_duration_seconds"
+CONNECTIONS = "traefik_open_connections"
 STREAMS = ("websocket", "sse")
 """A stream is counted when it ends, and its duration reveals nothing about latency."""
 
@@ -39,22 +41,38 @@ def parse_counters(metrics: str, services: Mapping[str, str], slow_s: float | No
 def _counters(samples: list[Sample], slow_s: float | None) -> Counters:
     results: Counter[Result] = Counter()
     buckets_by_bound: Counter[float] = Counter()
+    total_s = 0.0
     for sample in samples:
+        is_timed = sample.labels.get("protocol") not in STREAMS
         if sample.name == f"{DURATIONS}_count":
             results[_result(sample.labels)] += round(sample.value)
-        elif sample.name == f"{DURATIONS}_bucket" and sample.labels.get("protocol") not in STREAMS:
+        elif sample.name == f"{DURATIONS}_bucket" and is_timed:
             buckets_by_bound[float(sample.labels["le"])] += round(sample.value)
-    if buckets_by_bound and slow_s is not None and slow_s not in buckets_by_bound:
-        buckets = ", ".join(format_duration(bound_s) for bound_s in sorted(buckets_by_bound) if math.isfinite(bound_s))
-        raise ActionError(f"rollout.slow is {format_duration(slow_s)}, but must be one of Traefik's histogram buckets: {buckets}")
+        elif sample.name == f"{DURATIONS}_sum" and is_timed and math.isfinite(sample.value):
+            total_s += sample.value
+    timed = buckets_by_bound.pop(math.inf, 0)
+    latencies = Latencies(timed, total_s, tuple((bound_s, timed - count) for bound_s, count in sorted(buckets_by_bound.items())))
     return Counters(
         requests=results.total(),
         errors=results[Result.ERROR],
-        slow=0 if slow_s is None else buckets_by_bound[math.inf] - buckets_by_bound[slow_s],
+        slow=0 if slow_s is None else latencies.slower_than(slow_s),
         client_errors=results[Result.CLIENT_ERROR],
         unknown=results[Result.UNKNOWN],
-        by_weight=buckets_by_bound[math.inf],
+        by_weight=timed,
+        latencies=None if slow_s is None else latencies,
     )
+
+
+def parse_connections(metrics: str, entry_points: Collection[str]) -> int | None:
+    """Return the number of open connections at these entry points, or None if Traefik does not report it."""
+    from prometheus_client.parser import text_string_to_metric_families  # noqa: PLC0415 - only during a rollout
+
+    lines = "\n".join(line for line in metrics.splitlines() if line.startswith(CONNECTIONS))
+    with contextlib.suppress(ValueError, IndexError, OverflowError):
+        samples = (sample for family in text_string_to_metric_families(lines) for sample in family.samples)
+        counts = [round(sample.value) for sample in samples if sample.labels.get("entrypoint") in entry_points]
+        return sum(counts) if counts else None
+    return None
 
 
 def _result(labels: Mapping[str, str]) -> Result:

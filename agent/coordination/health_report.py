@@ -44,13 +44,25 @@ class ReportedCheck:
     gate_status: Status | None = None
     """The status of everything that the check tests, if `status` is only that of its liveness test. Older agents act on `status`."""
     gate_for_s: float = 0.0
+    run_age_s: float | None = None
+    """The time since the last run began. None before the first, and from an agent up to 0.5.0."""
+    has_just_failed: bool = False
+    """The last run did not pass, which `status` shows only after `fall` runs."""
 
     @property
     def for_gates(self) -> ReportedCheck:
         return self if self.gate_status is None else replace(self, status=self.gate_status, for_s=self.gate_for_s)
 
     def aged(self, age_s: float) -> ReportedCheck:
-        return replace(self, for_s=self.for_s + age_s, gate_for_s=0.0 if self.gate_status is None else self.gate_for_s + age_s)
+        gate_for_s = 0.0 if self.gate_status is None else self.gate_for_s + age_s
+        run_age_s = None if self.run_age_s is None else self.run_age_s + age_s
+        return replace(self, for_s=self.for_s + age_s, gate_for_s=gate_for_s, run_age_s=run_age_s)
+
+    def within(self, max_age_s: float) -> ReportedCheck:
+        """Return the result as far as a run in the last `max_age_s` confirms it."""
+        if self.run_age_s is not None and self.run_age_s > max_age_s:
+            return replace(self, status=Status.UNKNOWN, sentence="it has not run since the request")
+        return replace(self, status=Status.UNHEALTHY) if self.has_just_failed else self
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,6 +103,14 @@ class UptimeQuery:
 
 
 @dataclass(frozen=True, slots=True)
+class RerunRequest:
+    """A node's latest request that every node runs these checks once more."""
+
+    identity: str
+    checks: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class NodeHealthReport:
     """One node's health report. `beat` increases with each write by the same agent process."""
 
@@ -110,6 +130,7 @@ class NodeHealthReport:
     uptime_query: UptimeQuery | None = None
     uptime_answers: tuple[str, ...] | None = None
     """The identities of the other nodes' queries that it has answered. None from an agent that records no availability."""
+    rerun: RerunRequest | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -41,6 +41,8 @@ class ProxyReport:
     """Why the proxy itself answers clients with an error."""
     unobserved: tuple[str, ...] | None = None
     """The failures that `counts` does not include. An agent of version 0.2.0 does not report them."""
+    client_connections: int | None = None
+    """The open connections on which a client may be waiting, if the proxy knows them instead of `open_requests`."""
 
     def unavailable(self, side: str) -> str:
         """Return why the proxy has no server for this side, or "" if it has one."""

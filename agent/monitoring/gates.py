@@ -100,13 +100,15 @@ class GateKeeper:
         return ha_status(self._results.cloudspace(ha.primary), secondary, pool_names, enabled=ha.enabled, gate_passed=passed)
 
 
-def side_health(exchange: ResultExchange, needs: Requirement) -> tuple[ComponentHealth, str]:
+def side_health(exchange: ResultExchange, needs: Requirement, max_age_s: float | None = None) -> tuple[ComponentHealth, str]:
     """Return the health of the traffic split side that has these requirements, and a message that explains it if it is not healthy.
 
-    A degraded check counts as healthy here, because the side can still serve clients.
+    A degraded check counts as healthy here, because the side can still serve clients. With `max_age_s`, only such recent runs count.
     """
     checks = exchange.reported_checks()
     results = {component.name: checks.get(component.name, {}) for component in components_of(needs)}
+    if max_age_s is not None:
+        results = {need: {node: check.within(max_age_s) for node, check in by_node.items()} for need, by_node in results.items()}
     health_by_need = {
         need: {node: _component_health(check, allows_degraded=True) for node, check in by_node.items()} for need, by_node in results.items()
     }

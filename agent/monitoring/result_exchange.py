@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 
 import agent
@@ -19,6 +19,7 @@ from agent.coordination.health_report import (
     NodeHealthReport,
     ReportedCheck,
     ReportedCloudspace,
+    RerunRequest,
     UptimeQuery,
 )
 from agent.coordination.health_report_exchange import STALE_AFTER_S, HealthReportExchange, is_current
@@ -42,6 +43,7 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.threads import in_thread
 from checks.base import Status
 from checks.default_level import DefaultLevelOptions
+from checks.findings import trigger_status_of
 
 
 class ResultExchange:
@@ -70,6 +72,8 @@ class ResultExchange:
         self._other_nodes: tuple[OtherNode, ...] = ()
         """The other nodes, with only the details that the configuration provides."""
         self._gate_statuses: dict[str, Status] = {}
+        self._rerun: RerunRequest | None = None
+        self._served_reruns: dict[str, RerunRequest] = {}
         self.changed = asyncio.Event()
         """Set when a result may have changed. The gates wait for it, and clear it."""
         self._started_at = self._configured_at = clock.now()
@@ -110,6 +114,19 @@ class ResultExchange:
         self.changed.set()
         self._overviews.serve_requests()
         self._uptime.on_reports()
+        for node, report in self._exchange.current_reports().items():
+            if report.rerun is not None and report.rerun != self._served_reruns.get(node):
+                self._served_reruns[node] = report.rerun
+                self._run_now(report.rerun)
+
+    def request_rerun(self, needs: Iterable[str]) -> None:
+        """Have every node run the checks of these needs now, and report the results."""
+        self._rerun = RerunRequest(self._clock.nonce(), tuple(sorted(set(map(check_of, needs)))))
+        self._exchange.publish_soon()
+        self._run_now(self._rerun)
+
+    def _run_now(self, request: RerunRequest) -> None:
+        self._scheduler.run_now({*map(check_of, self._needed)}.intersection(request.checks), self._exchange.publish_soon)
 
     def publish_gate_changes(self) -> None:
         """Publish a report if a status that gates use has changed. That of a component can change while its check's does not."""
@@ -129,7 +146,7 @@ class ResultExchange:
         }
         healthy = sum(state.status is Status.HEALTHY for state in states.values())
         report = NodeHealthReport(0, "", *self._local_checks(), ill=unhealthy_reports, healthy_checks=healthy, version=agent.__version__)
-        report = replace(report, uptime_query=self._uptime.query, uptime_answers=tuple(self._uptime.answered.values()))
+        report = replace(report, uptime_query=self._uptime.query, uptime_answers=tuple(self._uptime.answered.values()), rerun=self._rerun)
         return replace(report, wants_overviews=self._overviews.is_wanted, publishes_overview=self._overviews.is_published)
 
     def other_nodes(self) -> tuple[OtherNode, ...]:
@@ -151,7 +168,7 @@ class ResultExchange:
         states = self._scheduler.states()
         now = self._clock.now()
         checks = {
-            need: _reported_check(need, states[check_of(need)], self._configured_at, now)
+            need: _with_last_run(_reported_check(need, states[check_of(need)], self._configured_at, now), need, states[check_of(need)], now)
             for need in self._needed
             if check_of(need) in states
         }
@@ -270,6 +287,15 @@ def _reported_check(need: str, state: CheckState, configured_at: Instant, now: I
     if is_missing:
         sentence = f"{check} has no part {part} (available: {', '.join(sorted(state.parts)) or 'none'})"
     return ReportedCheck(Status.UNKNOWN, _elapsed_s(configured_at, now), sentence[:MAX_MESSAGE_LENGTH], is_missing=is_missing)
+
+
+def _with_last_run(reported: ReportedCheck, need: str, state: CheckState, now: Instant) -> ReportedCheck:
+    if state.last is None:
+        return reported
+    part = need.partition("/")[2]
+    parts = {} if state.last.facts is None else state.last.facts.parts
+    status = parts.get(part) if part else trigger_status_of(state.last)
+    return replace(reported, run_age_s=_elapsed_s(state.began_at, now), has_just_failed=status not in (Status.HEALTHY, Status.DEGRADED))
 
 
 def _elapsed_s(since: Instant | None, now: Instant) -> float:

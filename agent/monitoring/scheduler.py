@@ -84,6 +84,8 @@ class CheckState:
     since: Instant | None = None
     """When `status` last changed."""
     ran_wall_s: float | None = None
+    began_at: Instant | None = None
+    """When the last run began."""
     last_success_wall_s: float | None = None
     runs: int = 0
     failures: int = 0
@@ -141,6 +143,7 @@ class _Entry:
     state: CheckState
     runner: Prober | WorkerCheck
     run: asyncio.Task[Result] | None = None
+    began_at: Instant | None = None
     logged_bugs: set[str] = field(default_factory=set)
 
 
@@ -181,6 +184,14 @@ class Scheduler:
         """Start running the checks that were passed to `reload`."""
         if self._loop_task is None:
             self._loop_task = start_loop(self._loop, "check scheduler")
+
+    def run_now(self, names: Iterable[str], on_result: Callable[[], None]) -> None:
+        """Run those of the checks that this node has and that are not running, in addition to their schedule."""
+        for entry in (self._entries[name] for name in names if name in self._entries):
+            if entry.run is None:
+                self._tick(entry)
+            assert entry.run is not None
+            entry.run.add_done_callback(lambda _: on_result())
 
     async def reload(self, catalogue: Iterable[ScheduledCheck]) -> None:
         """Replace the set of checks. An unchanged check keeps its state, its schedule and its open connections."""
@@ -228,6 +239,7 @@ class Scheduler:
         if entry.run is not None:
             entry.state = replace(entry.state, skipped=entry.state.skipped + 1)
         else:
+            entry.began_at = self._clock.now()
             entry.run = asyncio.create_task(self._run(entry), name=f"check {entry.state.name}")
 
     def _remove(self, name: str) -> AnyCheck | WorkerCheck:
@@ -292,6 +304,7 @@ class Scheduler:
             last=result,
             since=now if before.since is None or verdict.status is not before.status else before.since,
             ran_wall_s=wall_s,
+            began_at=entry.began_at,
             last_success_wall_s=before.last_success_wall_s if is_failure else wall_s,
             runs=before.runs + 1,
             failures=before.failures + is_failure,

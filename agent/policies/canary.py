@@ -10,10 +10,19 @@ from __future__ import annotations
 import math
 import operator
 from bisect import bisect_left
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+
+from agent.toolkit.latencies import Latencies
 
 MIN_BAD_REQUESTS = 5
-"""Fewer errors or slow requests than this never cause a rollback."""
+"""Fewer errors than this never cause a rollback."""
+MIN_SLOW_REQUESTS = 20
+"""The same for slow requests. The first request of each worker of a new version is often slow."""
+SLOW = "slow requests"
+USUAL_SHARE = 0.9
+"""At least this share of the old side's requests is not slow."""
+HEADROOM = 2.0
+"""A bound that is less than this many times the old side's mean would turn a slight change into many slow requests."""
 SIGNIFICANCE = 0.0001
 Z_SCORE = 1.645
 """The standard score for a one-sided confidence of 95 %."""
@@ -36,17 +45,24 @@ class Counts:
     """gRPC calls whose status the proxy has not recorded."""
     by_weight: int = 0
     """The requests that are known to have been divided strictly by weight."""
+    latencies: Latencies | None = None
+    """None if they are not measured, or only `slow` is known."""
 
     def _numbers(self) -> tuple[int, ...]:
         return self.requests, self.errors, self.slow, self.client_errors, self.unknown, self.by_weight
 
     def __add__(self, other: Counts) -> Counts:
-        return Counts(*map(operator.add, self._numbers(), other._numbers()))
+        total = Counts(*map(operator.add, self._numbers(), other._numbers()))
+        if not self.requests or not other.requests:
+            return replace(total, latencies=self.latencies if self.requests else other.latencies)
+        return replace(total, latencies=self.latencies and other.latencies and self.latencies + other.latencies)
 
     def since(self, previous: Counts) -> Counts:
         """Return the increase since `previous`. It is zero across a reset of the counters."""
         increase = tuple(map(operator.sub, self._numbers(), previous._numbers()))
-        return Counts() if min(increase) < 0 else Counts(*increase)
+        if min(increase) < 0:
+            return Counts()
+        return replace(Counts(*increase), latencies=self.latencies and self.latencies.since(previous.latencies or Latencies()))
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,10 +76,33 @@ class Margins:
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """The counts of both sides."""
+    """The counts of both sides. `slow_s` is the duration above which their requests count as slow, if it was chosen for them."""
 
     new: Counts
     old: Counts
+    slow_s: float | None = None
+
+
+def _slow_bound_s(old: Latencies, minimum_s: float | None) -> float | None:
+    """Return the lowest bound that holds the old side's usual requests, or None if none does. `minimum_s` is `rollout.slow`, if set."""
+    bounds_s = [bound_s for bound_s, count in old.slower if bound_s >= (minimum_s or 0) and count <= (1 - USUAL_SHARE) * old.requests]
+    if not bounds_s or not old.requests:
+        return None
+    is_tight = bounds_s[0] != minimum_s and bounds_s[0] < HEADROOM * old.total_s / old.requests
+    return bounds_s[1] if is_tight and len(bounds_s) > 1 else bounds_s[0]
+
+
+def compare(new: Counts, old: Counts, min_slow_s: float | None) -> Comparison:
+    """Return the counts with the requests as `slow` that are slow for the old side, if its latencies are known.
+
+    A fixed duration would say nothing about an application whose requests all take longer, or all much less.
+    """
+    has_latencies = old.latencies is not None and (new.latencies is not None or not new.requests)
+    bound_s = _slow_bound_s(old.latencies or Latencies(), min_slow_s) if has_latencies else None
+    if bound_s is None:
+        return Comparison(new, old)
+    new, old = (replace(side, slow=(side.latencies or Latencies()).slower_than(bound_s)) for side in (new, old))
+    return Comparison(new, old, bound_s)
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +131,7 @@ def _tests(counts: Comparison, margins: Margins) -> dict[str, tuple[_Share, _Sha
     old = counts.old
     tests = {"errors": (_Share(new.errors, new.requests), _Share(old.errors, old.requests), margins.errors)}
     if margins.slow is not None:
-        tests["slow requests"] = (_Share(new.slow, new.requests), _Share(old.slow, old.requests), margins.slow)
+        tests[SLOW] = (_Share(new.slow, new.requests), _Share(old.slow, old.requests), margins.slow)
     return tests
 
 
@@ -125,7 +164,7 @@ def is_significantly_below_share(new: int, old: int, share: float) -> bool:
 def regression(counts: Comparison, margins: Margins) -> str:
     """Return the name of a measure, such as "errors", in which the new side is significantly worse, or an empty string if there is none."""
     for name, (new, old, margin) in (_tests(counts, margins) | _client_error_test(counts, margins)).items():
-        if new.bad >= MIN_BAD_REQUESTS and old.total and new.rate - old.rate > margin:
+        if new.bad >= (MIN_SLOW_REQUESTS if name == SLOW else MIN_BAD_REQUESTS) and old.total and new.rate - old.rate > margin:
             bad = round(new.rate * new.total)
             if binomial_tail(bad, bad + round(old.rate * old.total), new.total / (new.total + old.total)) < SIGNIFICANCE:
                 return name

@@ -27,6 +27,8 @@ RECENT_S = 60.0
 """A long step is also evaluated on its most recent period of this length, so that a late failure is not diluted."""
 UNCONFIRMED_TIMEOUT_S = 30.0
 MIN_SILENCE_S = 5.0
+MIN_MISSED = 10
+"""Chance explains the absence of this many expected responses with a probability below 0.01 %."""
 
 
 class Outcome(Enum):
@@ -49,6 +51,29 @@ class StepRules:
     patience_s: float
     margins: Margins | None
     needs_proof: bool = False
+    max_silence_s: float = 30.0
+    counts_delay_s: float = 0.0
+    """How long it may take until a response is counted."""
+
+
+@dataclass(frozen=True, slots=True)
+class Silence:
+    """The time since the new side's last response or, unless it `has_answered`, since the step began."""
+
+    duration_s: float = 0.0
+    expected_per_s: float = 0.0
+    """The rate of responses that the traffic so far predicts."""
+    has_answered: bool = True
+    waiting: int = 0
+    """The number of requests that are known to have reached it meanwhile."""
+    new_connections: int = 0
+    """The increase of the proxies' client connections, which may be for other applications."""
+    is_idle: bool = False
+    """Whether every proxy reports that no client is waiting."""
+
+    def is_suspicious(self, duration_s: float) -> bool:
+        """Return whether a silence of this length is not explained by a lack of traffic."""
+        return not self.is_idle and max(self.waiting, self.expected_per_s * duration_s) >= MIN_MISSED
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,8 +96,9 @@ class StepView:
     """The nodes that have abandoned the rollout and gone back to the old side."""
     new_down: str = ""
     """Why a proxy has no server for the new side."""
-    silent_s: float = 0.0
-    """The time since a proxy last counted a response of the new side."""
+    silence: Silence = Silence()
+    blind_s: float = 0.0
+    """For how long the counts or the new side's health have been unavailable."""
     open_requests: int | None = None
     """The old side's requests in progress, or None unless every proxy reports them."""
     unobserved: tuple[str, ...] = ()
@@ -91,10 +117,10 @@ def evaluate_step(rules: StepRules, view: StepView) -> StepVerdict:
     if view.fallen_back:
         return StepVerdict(Outcome.ROLL_BACK, f"{', '.join(view.fallen_back)} lost contact with the rollout and fell back to {rules.old}")
     has_timed_out = view.elapsed_s >= rules.patience_s
-    if failure := _failure(rules, view):
+    if (verdict := _reason_to_stop(rules, view)) is not None:
         if view.is_old_healthy is False and not has_timed_out:
-            return StepVerdict(Outcome.WAIT, f"{failure}, but the weights stay because {rules.old} is unhealthy")
-        return StepVerdict(Outcome.ROLL_BACK, failure)
+            return StepVerdict(Outcome.WAIT, f"{verdict.reason}, but the weights stay because {rules.old} is unhealthy")
+        return verdict
     if obstacle := _obstacle(rules, view):
         return StepVerdict(Outcome.UNDECIDED if has_timed_out else Outcome.WAIT, obstacle)
     return StepVerdict(Outcome.PASS if view.held_s >= rules.hold_s else Outcome.WAIT)
@@ -103,14 +129,53 @@ def evaluate_step(rules: StepRules, view: StepView) -> StepVerdict:
 def evaluate_drain(rules: StepRules, view: StepView, drain_s: float) -> StepVerdict:
     """Return whether a rollout may finish, must wait for the old side's open requests, or must roll back.
 
-    Unlike a normal step, this needs no further requests to the new side, but it never passes while the new side is failing.
+    Unlike a normal step, this needs no number of requests. But the new side must be seen to answer, unless it has too little traffic.
     """
-    if view.fallen_back or _failure(rules, view):
+    if view.fallen_back or _reason_to_stop(rules, view) is not None:
         return evaluate_step(rules, view)
-    if view.unconfirmed or view.is_new_healthy is None:
-        has_timed_out = view.elapsed_s > rules.patience_s + drain_s
-        return StepVerdict(Outcome.ROLL_BACK if has_timed_out else Outcome.WAIT, _obstacle(rules, view))
+    obstacle = _unconfirmed(view) or _blindness(rules, view) or _pause(rules, view)
+    if not obstacle and rules.margins is not None and not view.silence.has_answered and view.silence.is_suspicious(rules.max_silence_s):
+        obstacle = f"waiting for a response from {rules.new}"
+    if obstacle:
+        return StepVerdict(Outcome.UNDECIDED if view.elapsed_s > rules.patience_s + drain_s else Outcome.WAIT, obstacle)
     return StepVerdict(Outcome.PASS if view.open_requests == 0 or view.held_s >= drain_s else Outcome.WAIT)
+
+
+def _reason_to_stop(rules: StepRules, view: StepView) -> StepVerdict | None:
+    """Return the verdict if the new side is worse, or if clients depend on it while it cannot be observed."""
+    if failure := _failure(rules, view):
+        return StepVerdict(Outcome.ROLL_BACK, failure)
+    if not rules.percent:
+        return None
+    if blindness := _blindness(rules, view):
+        reason = f"{rules.new} could not be observed for {view.blind_s:.0f} s: {blindness}"
+        return StepVerdict(Outcome.UNDECIDED, reason) if view.blind_s >= rules.max_silence_s else None
+    silence = view.silence
+    if silence.duration_s < max(rules.max_silence_s, rules.counts_delay_s) or not (pause := _pause(rules, view)):
+        return None
+    if max(silence.waiting, silence.new_connections) >= MIN_MISSED:
+        return StepVerdict(Outcome.ROLL_BACK, f"{pause}, although clients are sending requests")
+    return StepVerdict(Outcome.UNDECIDED, f"{pause}. Either it does not answer, or its clients have stopped")
+
+
+def _blindness(rules: StepRules, view: StepView) -> str:
+    """Return which observation of the new side is missing, or an empty string."""
+    if view.is_new_healthy is None:
+        return f"the health of {rules.new} is unknown"
+    if rules.margins is not None and (view.counts is None or view.counts_problem):
+        return view.counts_problem or "there are no counts yet"
+    return ""
+
+
+def _pause(rules: StepRules, view: StepView) -> str:
+    silence = view.silence
+    if (
+        rules.margins is None
+        or silence.duration_s < min(MIN_SILENCE_S, rules.max_silence_s)
+        or not silence.is_suspicious(silence.duration_s)
+    ):
+        return ""
+    return f"{rules.new} has completed no response for {silence.duration_s:.0f} s"
 
 
 def _failure(rules: StepRules, view: StepView) -> str:
@@ -149,14 +214,12 @@ def _unconfirmed(view: StepView) -> str:
 def _obstacle(rules: StepRules, view: StepView) -> str:
     if view.unconfirmed:
         return _unconfirmed(view)
-    if view.is_new_healthy is None:
-        return f"the health of {rules.new} is unknown"
+    if blindness := _blindness(rules, view):
+        return blindness
     if view.is_old_healthy is False and rules.percent < ALL_PERCENT:
         return f"{rules.old} is unhealthy, so there is nothing to compare with"
-    if rules.margins is None:
+    if rules.margins is None or view.counts is None:
         return ""
-    if view.counts is None or view.counts_problem:
-        return view.counts_problem or "there are no counts yet"
     if missing := _missing_requests(rules, view.counts, rules.margins):
         return missing + _why_few_requests(rules, view.counts)
     return _reason_for_doubt(rules, view, view.counts, rules.margins) if rules.percent else ""
@@ -169,10 +232,7 @@ def _reason_for_doubt(rules: StepRules, view: StepView, counts: Comparison, marg
         return f"most requests to {rules.new} fail"
     if suggests_more_client_errors(counts, margins):
         return f"{rules.new} may have more client errors (4xx) than {rules.old}"
-    expected = view.silent_s * new.requests / max(view.elapsed_s, 1.0)
-    if rules.percent == ALL_PERCENT and view.silent_s >= MIN_SILENCE_S and expected >= MIN_REQUESTS:
-        return f"{rules.new} has completed no response for {view.silent_s:.0f} s"
-    return ""
+    return _pause(rules, view)
 
 
 def _why_few_requests(rules: StepRules, counts: Comparison) -> str:

@@ -43,7 +43,7 @@ class LastRollout:
 
     @property
     def is_rejected(self) -> bool:
-        return self.outcome not in ("", "succeeded")
+        return self.outcome not in ("", "succeeded", "refused")
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import asdict, replace
+from dataclasses import fields, replace
 from typing import Any
 
 from actions.base import ActionError
-from actions.weights.base import ProxyState, WeightedProxy
+from actions.weights.base import Counters, ProxyState, WeightedProxy
 from agent.coordination.traffic import ProxyReport
 from agent.policies.canary import Counts
 from agent.policies.traffic import SplitState, Weights, routable_weights
@@ -104,11 +104,15 @@ class LocalProxy:
             reading = await self._proxy.counters(self._slow_s)
         except ActionError as error:
             return replace(report, counts_problem=clean(str(error), MAX_PROBLEM_LENGTH))
-        totals = {side: Counts(**asdict(counters)) for side, counters in reading.sides.items()}
+        totals = {side: _as_counts(counters) for side, counters in reading.sides.items()}
         was_steady = not (report.problem or previous.problem or previous.counts_problem) and reading.unobserved == previous.unobserved
         counts = {}
         for side, total in totals.items():
             increase = total.since(self._baseline.get(side, total))
             counts[side] = report.counts.get(side, Counts()) + (increase if was_steady else replace(increase, by_weight=0))
         self._baseline = totals
-        return replace(report, counts=counts, unobserved=reading.unobserved)
+        return replace(report, counts=counts, unobserved=reading.unobserved, client_connections=reading.client_connections)
+
+
+def _as_counts(counters: Counters) -> Counts:
+    return Counts(**{field.name: getattr(counters, field.name) for field in fields(counters)})

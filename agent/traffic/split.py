@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Self
@@ -22,12 +22,14 @@ from agent.monitoring.context import SubsystemContext
 from agent.monitoring.gates import fails_clients, side_health
 from agent.policies import traffic
 from agent.policies.balance import SideState
+from agent.policies.gates import components_of
 from agent.policies.traffic import ALL_PERCENT, SplitSpec, SplitState, TrafficRecord, Weights, weights_text
 from agent.reporting.traffic_status import ProxyStatus, SideStatus, TrafficStatus
 from agent.toolkit.codec import CodecError, dumps, loads
 from agent.toolkit.errors import CoordinationError, RequestRefused
 from agent.toolkit.files import StorageError, make_private_dir, replace_file
 from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.polling import Polling
 from agent.toolkit.threads import JobTimeout, Worker
 from agent.toolkit.waiting import cancel_and_wait, wait_for_event
 from agent.traffic.proxy import LocalProxy
@@ -37,6 +39,8 @@ log = structlog.get_logger()
 POLL_S = 2.0
 ROLLOUT_POLL_S = 1.0
 WRITE_ATTEMPTS = 5
+RECHECK_TIMEOUT_S = 3.0
+RECHECK_INTERVAL_S = 1.0
 STOP_TIMEOUT_S = 1.0
 
 
@@ -134,6 +138,19 @@ class TrafficSplit:
             last_rollout=None if state.record is None else state.record.rollouts.get(side),
             is_unreachable=health.is_healthy is None and fails_clients(self._context.results, self._needs[side]),
         )
+
+    def recheck(self, sides: Iterable[str]) -> None:
+        """Have the checks of these sides run now."""
+        self._context.results.request_rerun(component.name for side in sides for component in components_of(self._needs[side]))
+
+    def health_since(self, side: str, requested_at: Instant) -> tuple[bool | None, str]:
+        """Return the side's health according to the runs since a request, and why it is not healthy.
+
+        An earlier result may be that of a version which has been replaced.
+        """
+        age_s = observer_elapsed_s(requested_at, self._context.clock.now())
+        health, sentence = side_health(self._context.results, self._needs[side], age_s)
+        return health.is_healthy, sentence
 
     def _side_state(self, side: str) -> SideState:
         results = self._context.results
@@ -234,6 +251,9 @@ class TrafficSplit:
             weights = {} if requested is None else traffic.complete_weights(self.spec, requested)
         except ValueError as error:
             raise RequestRefused(str(error)) from None
+        for side, weight in weights.items():
+            if weight > self._state.weights.get(side, 0) and not is_forced:
+                await self._refuse_unless_healthy(side)
         for _attempt in range(WRITE_ATTEMPTS):
             keys = await self.store.read()
             if not is_forced:
@@ -244,11 +264,21 @@ class TrafficSplit:
             rollouts = {side: rollout for side, rollout in stored.rollouts.items() if not (rollout.is_rejected and weights.get(side))}
             if stored.is_provisional:
                 new_side = self.spec.other(stored.active)
-                if new_side in rollouts and not weights.get(new_side):
+                if new_side in rollouts and rollouts[new_side].job == stored.job and not weights.get(new_side):
                     rollouts[new_side] = replace(rollouts[new_side], outcome="aborted")
             if await self.store.write(TrafficRecord(serial, active, weights, who=who, why=why, rollouts=rollouts), keys.index):
                 return serial
         raise RequestRefused("the weights were changed concurrently. Try again")
+
+    async def _refuse_unless_healthy(self, side: str) -> None:
+        requested_at = self._context.clock.now()
+        async for _ in Polling(RECHECK_TIMEOUT_S - RECHECK_INTERVAL_S, 0):
+            self.recheck((side,))  # again, because a run that had begun before the request does not count
+            if await Polling(RECHECK_INTERVAL_S).until(lambda: self.health_since(side, requested_at)[0] is not None):
+                break
+        is_healthy, sentence = self.health_since(side, requested_at)
+        if not is_healthy:
+            raise _refusal(side, f"{'its health is unknown' if is_healthy is None else 'it is unhealthy'} ({sentence})")
 
     def _refuse_unsafe_sides(self, weights: Weights, keys: SplitKeys) -> None:
         rollouts = traffic.stored_record(self.spec, keys.shared).rollouts
@@ -259,11 +289,14 @@ class TrafficSplit:
                 if node in keys.reports and node in self._context.results.reachable_nodes()
             )
             reasons = [f"on {node}, {reason}" for node, report in reports if (reason := report.unavailable(side.name))]
-            reasons += [f"it is unhealthy ({side.sentence})"] if side.is_healthy is False else []
             if (last := rollouts.get(side.name)) is not None and last.is_rejected:
                 reasons.append(f"its last rollout did not pass (quorate job show {last.job})")
             if reasons and weights.get(side.name, 0) > (side.weight or 0):
-                raise RequestRefused(f"cannot send more traffic to {side.name}: {reasons[0]}. To do so anyway, add --force")
+                raise _refusal(side.name, reasons[0])
+
+
+def _refusal(side: str, reason: str) -> RequestRefused:
+    return RequestRefused(f"cannot send more traffic to {side}: {reason}. To do so anyway, add --force")
 
 
 def _without_beat(keys: SplitKeys) -> object:

@@ -118,7 +118,7 @@ class Shop:
         task.add_done_callback(self._tasks.discard)
         return task
 
-    def send_traffic(self, timeout_s=30, headers=None, sticky_every=10):
+    def send_traffic(self, timeout_s=30, headers=None, sticky_every=10, path=""):
         """Start steady client traffic. Every `sticky_every`-th request comes from one of 20 clients that keep their cookies."""
 
         async def send_request(session, url):
@@ -130,7 +130,7 @@ class Shop:
                 cookieless, *sticky = [
                     await stack.enter_async_context(browser(is_sticky=number > 0, headers=headers)) for number in range(21)
                 ]
-                urls = [proxy.clients for proxy in self.proxies.values()]
+                urls = [f"{proxy.clients}{path}" for proxy in self.proxies.values()]
                 started_s = time.monotonic()
                 number = 0
                 while True:
@@ -140,6 +140,19 @@ class Shop:
                         await asyncio.wait_for(asyncio.Event().wait(), max(0.001, started_s + number / RATE - time.monotonic()))
 
         return self.spawn(send_steadily())
+
+    def keep_request_open(self):
+        """Send a request that ends only when its side releases it."""
+
+        async def send():
+            async with browser() as session:
+                await fetch(session, f"{self.proxies['edge1'].clients}/long", 600)
+
+        self.spawn(send())
+
+    def logged(self, event):
+        """Return how often the agents have logged this event."""
+        return sum((self.folder / f"{node}.log").read_text(encoding="utf-8").count(f'"event": "{event}"') for node in NODES)
 
     @property
     def failures(self):
@@ -151,6 +164,16 @@ class Shop:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
         await self.supervisor.close()
+
+
+def counts_from(prometheus, series):
+    """Return the option `counts` for a series with the label `code`. `series` has %s where further matchers go."""
+    return {
+        "prometheus": f"http://127.0.0.1:{prometheus.port}",
+        "requests": f"sum(increase({series % ''}[{{window}}]))",
+        "errors": f"sum(increase({series % ',code=~`5..`'}[{{window}}])) or vector(0)",
+        "client_errors": f"sum(increase({series % ',code=~`4..`'}[{{window}}])) or vector(0)",
+    }
 
 
 @contextlib.asynccontextmanager

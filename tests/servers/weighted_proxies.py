@@ -37,6 +37,9 @@ class Side:
         self.port = free_port()
         self.fault = ""
         self.every = 1
+        self.delay_s = 0.0
+        self.cold_requests = 0
+        """The number of requests that will be slow, whatever the `fault`."""
         self.is_healthy = True
         self.is_ready = True
         self.requests = self.errors = self.open = 0
@@ -48,6 +51,8 @@ class Side:
     async def _answer(self, request):
         if request.path == "/health":
             return web.Response(status=200 if self.is_healthy else 503)
+        if request.path == "/metrics":
+            return web.Response(text=f'requests_total{{side="{self.name}",code="200"}} {self.requests - self.open}\n')
         if request.path == "/ready":
             return web.Response(status=200 if self.is_ready else 503)
         self.requests += 1
@@ -60,6 +65,8 @@ class Side:
                 return socket
             fault = self.fault if self.requests % self.every == 0 else ""
             self.errors += bool(fault)
+            self.cold_requests -= 1
+            await asyncio.sleep(self.delay_s + 0.6 * (self.cold_requests >= 0))
             if request.path == "/long" or fault in ("hangs", "slow"):
                 with contextlib.suppress(TimeoutError):
                     await asyncio.wait_for(self.release.wait(), 0.4 if fault == "slow" else 600)
@@ -133,7 +140,7 @@ class WeightedHAProxy(HAProxyServer):
         self.backend = "  balance roundrobin\n  retries 0\n  timeout tunnel 1h\n"
         self.backend += "  cookie side insert indirect\n" * is_sticky
         self.backend += "  option httpchk GET /ready\n  timeout check 20s\n  default-server check inter 500ms\n" * has_own_check
-        self.backend += "  timeout server 8s\n  http-request set-timeout server 1h if { path /long }\n"
+        self.backend += "  timeout server 8s\n  http-request set-timeout server 1h if { path /long /patient }\n"
         self.backend += "  http-request set-timeout server 200ms if { path /impatient }\n"
         self.backend += "".join(f"  server {name} 127.0.0.1:{port} cookie {name}\n" for name, port in self.servers.items())
         self.servers = {}

@@ -36,12 +36,15 @@ def rollout(
         str | None, typer.Option("--steps", metavar="LIST", help="Percentages, such as 10,100. 100 is blue-green.", show_default=False)
     ] = None,
     hold: Annotated[str | None, typer.Option("--hold", metavar="TIME", help="Minimum time of each step.", show_default=False)] = None,
+    without: Annotated[
+        list[str] | None, typer.Option("--without", metavar="NODE", help="Do not wait for this node's dead proxy.", show_default=False)
+    ] = None,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Only show the steps.")] = False,
     detach: DetachOption = False,
 ) -> None:
     """Move traffic to the other side in steps, and roll back if it is worse.
 
-    Exit codes: 0 the new side serves all traffic, 1 rolled back or refused, 3 too little traffic to decide (also rolled back)
+    Exit codes: 0 the new side serves all traffic, 1 rolled back or refused, 3 too little evidence to decide (also rolled back)
     or no agent answers. Ctrl-C does not stop the rollout; `quorate job abort` rolls it back.
 
     Example: quorate rollout shop --to green --reason v1.4
@@ -50,6 +53,7 @@ def rollout(
         "to": to,
         "steps": None if steps is None else _parse_steps(steps),
         "hold": None if hold is None else _validate_duration(hold),
+        "without": without or None,
     }
     set_parameters = {key: value for key, value in parameters.items() if value is not None}
     command = JobCommand(split_client(options, options.configuration(), name), name, "rollout", set_parameters, options.output)

@@ -67,14 +67,20 @@ class Rollout(Section):
     """Maximum duration of each step. If there is not enough traffic for a decision by then, the rollout is undone."""
     drain: DurationOrZero = 30.0
     """How long to wait after the last step for the old side's open requests. With HAProxy, the wait ends when it has none."""
+    max_silence: Duration = 30.0
+    """The rollout is undone if the new side has traffic, and for this long completes no response or cannot be observed."""
     more_errors: Percent = 0.01
     """By how many percentage points the new side's error rate may exceed the old side's."""
     more_client_errors: Percent = 0.1
     """By how many percentage points the new side's share of 4xx responses may exceed the old side's."""
     slow: Duration = 0.3
-    """A request that takes longer is slow. For nginx, and for Traefik, where it must be a bucket of the histogram."""
+    """If set, no shorter request counts as slow. Otherwise that depends only on the old side's latency. For Traefik and nginx."""
     more_slow: Percent = 0.05
     """By how many percentage points the new side's share of slow requests may exceed the old side's."""
+
+    @property
+    def min_slow_s(self) -> float | None:
+        return self.slow if "slow" in self.model_fields_set else None
 
 
 class PrometheusCounts(TlsOptions):

@@ -11,27 +11,33 @@ import contextlib
 from collections.abc import AsyncIterator
 from dataclasses import replace
 
+from pydantic import Field
+
+from actions.base import ActionError
 from agent.configuration.section import Name, Section
-from agent.configuration.sections.traffic import Split, Steps
+from agent.configuration.sections.traffic import PrometheusCounts, Split, Steps
 from agent.coordination.traffic import SplitKeys
 from agent.jobs.contract import JobAborted, JobContext, JobFailed, JobKind, JobRefused, JobUndecided, Plan
 from agent.jobs.record import Placement, Step
 from agent.jobs.rollouts.observer import StepObserver, reports_for, unconfirmed
+from agent.jobs.rollouts.prometheus import longest_delay_s
 from agent.jobs.rollouts.results import RolloutResults, StepResult, counts_text, limitations, success_text
 from agent.jobs.rules import HEARTBEAT_INTERVAL_S
-from agent.policies.canary import Counts, Margins
+from agent.policies.canary import Margins
 from agent.policies.rollout import Outcome, StepRules, StepVerdict, StepView, evaluate_drain, evaluate_step
 from agent.policies.traffic import ALL_PERCENT, LastRollout, TrafficRecord, stored_record
 from agent.reporting.job_status import JobOutcome
 from agent.reporting.traffic_status import CONFIRM_TIMEOUT_S, SETTLE_S
 from agent.toolkit.errors import CoordinationError
-from agent.toolkit.instant import observer_elapsed_s
+from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.option_types import Duration
 from agent.toolkit.polling import Polling
 from agent.toolkit.units import format_duration, format_elapsed
 from agent.traffic.split import TrafficSplit
 
 POLL_S = 0.25
+RECHECK_INTERVAL_S = 3.0
+MAX_SKIPPED_PROXIES = 100
 READY_TIMEOUT_S = 60.0
 """How long a rollout waits for both sides and all proxies. The checks of a side that was just deployed need time."""
 LIMIT_MARGIN_S = 3600.0
@@ -44,6 +50,8 @@ class RolloutParameters(Section):
     to: Name | None = None
     steps: Steps | None = None
     hold: Duration | None = None
+    without: tuple[Name, ...] = Field(default=(), max_length=MAX_SKIPPED_PROXIES)
+    """The nodes whose proxies are down, and need not confirm the weights."""
 
 
 Context = JobContext[RolloutResults]
@@ -86,6 +94,7 @@ class Rollout(JobKind[RolloutParameters, RolloutResults]):
             raise JobRefused(f"{old} is not healthy ({old_side.sentence}), so there is nothing to compare with or return to. {advice}")
         if hold_s >= settings.patience:
             raise JobRefused(f"hold must be shorter than rollout.patience ({format_duration(settings.patience)})")
+        self._check_skipped_proxies()
         margins = _margins(section)
         percents = parameters.steps or settings.steps
         percents = (0, ALL_PERCENT) if percents == (ALL_PERCENT,) and margins is not None else percents
@@ -97,27 +106,56 @@ class Rollout(JobKind[RolloutParameters, RolloutResults]):
             Step("activate", f"make {new} the active side", Placement.ANY, limit_s, no_return=True),
         )
         results = RolloutResults(new, old, record.serial, percents, hold_s, settings.patience, settings.drain, margins)
+        results = replace(results, max_silence_s=settings.max_silence, without=parameters.without)
         durations = f"each step lasts at least {format_elapsed(hold_s)}, and draining up to {format_elapsed(settings.drain)}"
         lines = (*(step.title for step in steps), durations, *limitations(results))
         return Plan(steps, results, undo=(Step("roll_back", "roll back", Placement.ANY, limit_s),), lines=lines)
+
+    def _check_skipped_proxies(self) -> None:
+        proxies = {proxy.node: proxy for proxy in self._split.status().proxies}
+        for node in self.parameters.without:
+            if node not in proxies:
+                raise JobRefused(f"{node} has no proxy of {self.subject}; the proxies are on {', '.join(proxies)}")
+            if proxies[node].is_reporting and not proxies[node].problem:
+                raise JobRefused(f"the proxy on {node} works, so it cannot be left out. If its host has just failed, wait 15 s")
+        if proxies.keys() <= set(self.parameters.without):
+            raise JobRefused("at least one proxy must take part in the rollout")
 
     # -------------------------------------------------------------- steps
 
     async def prepare(self, context: Context) -> None:
         results = context.results
         context.conclude("", limitations(results))
+        clock = self.host.clock
+        requested_at = clock.now()
+        rechecked_at: Instant | None = None
         async for record, view in self._observe(context, self._rules(results, 0), is_preparing=True):
-            sides = self._split.sides().values()
-            reports = reports_for(self._split, record)
+            health = {side: self._split.health_since(side, requested_at) for side in self._split.spec.sides}
+            doubtful = {side: sentence for side, (is_healthy, sentence) in health.items() if not is_healthy}
+            if doubtful and (rechecked_at is None or observer_elapsed_s(rechecked_at, clock.now()) >= RECHECK_INTERVAL_S):
+                rechecked_at = clock.now()
+                self._split.recheck(doubtful)
+            reports = {node: report for node, report in reports_for(self._split, record).items() if node not in results.without}
             problems = [f"{node}: {reason}" for node, report in reports.items() for reason in report.missing.values()]
             problems += [f"{node}: {report.counts_problem}" for node, report in reports.items() if report.counts_problem]
-            problems += [f"{side.name} is not healthy ({side.sentence})" for side in sides if not side.is_healthy]
-            problems += [f"{node}: {reason}" for node, reason in view.unconfirmed.items()]
-            if not problems:
+            problems += [f"{side} is not healthy ({sentence})" for side, sentence in doubtful.items()]
+            problems += [_unconfirmed_text(node, reason, len(self._split.nodes)) for node, reason in view.unconfirmed.items()]
+            if not (problem := next(iter(problems), "") or await self._measure_counts_delay(context)):
                 return
             if view.elapsed_s >= min(READY_TIMEOUT_S, results.patience_s):
-                raise JobRefused(f"not ready after {format_elapsed(view.elapsed_s)}: {problems[0]}")
-            context.progress(f"waiting up to {format_elapsed(min(READY_TIMEOUT_S, results.patience_s))}: {problems[0]}")
+                raise JobRefused(f"not ready after {format_elapsed(view.elapsed_s)}: {problem}")
+            context.progress(f"waiting up to {format_elapsed(min(READY_TIMEOUT_S, results.patience_s))}: {problem}")
+
+    async def _measure_counts_delay(self, context: Context) -> str:
+        """Return why Prometheus does not count the old side, or "" if it does or is not used."""
+        section = self._split.section.counts
+        if isinstance(section, PrometheusCounts):
+            try:
+                context.record(replace(context.results, counts_delay_s=await longest_delay_s(section, context.results.old)))
+            except ActionError as error:
+                await asyncio.sleep(1)
+                return str(error)
+        return ""
 
     async def shift(self, context: Context) -> None:
         results = context.results
@@ -129,7 +167,7 @@ class Rollout(JobKind[RolloutParameters, RolloutResults]):
             verdict = evaluate_step(rules, view)
             counts = counts_text(rules, view.counts)
             if verdict.outcome is not Outcome.WAIT:
-                result = StepResult(rules.percent, verdict.outcome is Outcome.PASS, view.counts)
+                result = StepResult(rules.percent, verdict.outcome is Outcome.PASS, view.counts, view.held_s)
                 unobserved = tuple(sorted({*results.unobserved, *view.unobserved}))
                 context.record(replace(results, steps=(*results.steps[:step_index], result), unobserved=unobserved))
                 context.event(f"{rules.percent} %, {counts}: {'passed' if result.has_passed else 'not passed'}")
@@ -145,6 +183,8 @@ class Rollout(JobKind[RolloutParameters, RolloutResults]):
             verdict = evaluate_drain(rules, view, results.drain_s)
             if verdict.outcome is Outcome.ROLL_BACK:
                 raise JobFailed(f"stopped while draining {rules.old}: {verdict.reason}")
+            if verdict.outcome is Outcome.UNDECIDED:
+                raise JobUndecided(f"no decision while draining {rules.old}: {verdict.reason}")
             if verdict.outcome is Outcome.PASS:
                 context.record(replace(results, open_requests=view.open_requests))
                 return
@@ -199,11 +239,12 @@ class Rollout(JobKind[RolloutParameters, RolloutResults]):
         is required of the 100% step, after all traffic has been switched.
         """
         proof_percent = next((share for share in reversed(results.percents) if 0 < share < ALL_PERCENT), ALL_PERCENT)
-        return StepRules(results.new, results.old, percent, results.hold_s, results.patience_s, results.margins, percent == proof_percent)
+        rules = StepRules(results.new, results.old, percent, results.hold_s, results.patience_s, results.margins, percent == proof_percent)
+        return replace(rules, max_silence_s=results.max_silence_s, counts_delay_s=results.counts_delay_s)
 
     def _raise_unless_passed(self, rules: StepRules, view: StepView, verdict: StepVerdict) -> None:
         if verdict.outcome is Outcome.UNDECIDED:
-            raise JobUndecided(f"no decision at {rules.percent} % within {format_elapsed(rules.patience_s)}: {verdict.reason}")
+            raise JobUndecided(f"no decision at {rules.percent} % after {format_elapsed(view.elapsed_s)}: {verdict.reason}")
         if verdict.outcome is Outcome.ROLL_BACK:
             cause = f" ({self._split.sides()[rules.new].sentence})" if view.is_new_healthy is False else ""
             raise JobFailed(f"stopped at {rules.percent} %: {verdict.reason}{cause}")
@@ -217,9 +258,7 @@ class Rollout(JobKind[RolloutParameters, RolloutResults]):
         """
         record = await self._write(context, None if is_preparing else rules.percent)
         clock = self.host.clock
-        earlier_counts = [step.counts.old for step in context.results.steps if step.percent < ALL_PERCENT and step.counts is not None]
-        baseline = (earlier_counts[-1] if earlier_counts else Counts()) if rules.percent == ALL_PERCENT else None
-        observer = StepObserver(self._split, clock, rules, record, baseline)
+        observer = StepObserver(self._split, clock, rules, record, context.results)
         renewed_at = clock.now()
         async for _ in Polling(None, POLL_S):
             keys = self._split.keys
@@ -274,7 +313,8 @@ class Rollout(JobKind[RolloutParameters, RolloutResults]):
                 return stored
             outcome = (job.outcome or JobOutcome.SUCCEEDED).value if is_final else ""
             active = results.new if outcome == JobOutcome.SUCCEEDED else results.old
-            rollouts = {**stored.rollouts, results.new: LastRollout(job.identity, job.why, outcome)}
+            has_had_traffic = bool(percent) or any(last.job == job.identity for last in stored.rollouts.values())
+            rollouts = {**stored.rollouts, results.new: LastRollout(job.identity, job.why, outcome)} if has_had_traffic else stored.rollouts
             record = TrafficRecord(stored.serial + 1, active, weights, job.identity, not is_final, rollouts=rollouts)
             with contextlib.suppress(CoordinationError):
                 if await self._split.store.write(record, keys.index):
@@ -288,8 +328,12 @@ class Rollout(JobKind[RolloutParameters, RolloutResults]):
         """
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(CONFIRM_TIMEOUT_S):
-                await context.wait_until(lambda: not unconfirmed(self._split, record), "the proxies")
-        return "; ".join(f"{node} ({reason})" for node, reason in unconfirmed(self._split, record).items())
+                await context.wait_until(lambda: not unconfirmed(self._split, record, context.results.without), "the proxies")
+        return "; ".join(f"{node} ({reason})" for node, reason in unconfirmed(self._split, record, context.results.without).items())
+
+
+def _unconfirmed_text(node: str, reason: str, proxies: int) -> str:
+    return f"{node}: {reason}{f'. If that proxy gets no clients, add --without {node}' if proxies > 1 else ''}"
 
 
 def _margins(section: Split) -> Margins | None:

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 
 from actions.base import ActionError
 from agent.configuration.sections.traffic import PrometheusCounts
 from agent.coordination.traffic import ProxyReport
-from agent.jobs.rollouts.prometheus import query_counts
-from agent.policies.canary import Comparison, Counts
-from agent.policies.rollout import RECENT_S, StepRules, StepView
-from agent.policies.traffic import TrafficRecord
+from agent.jobs.rollouts.prometheus import NoData, query_counts
+from agent.jobs.rollouts.results import RolloutResults
+from agent.jobs.rollouts.silence import Activity, SilenceWatch
+from agent.policies.canary import Comparison, Counts, compare
+from agent.policies.rollout import RECENT_S, Silence, StepRules, StepView
+from agent.policies.traffic import ALL_PERCENT, TrafficRecord
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.traffic.split import TrafficSplit
@@ -29,11 +31,11 @@ def reports_for(split: TrafficSplit, record: TrafficRecord) -> Mapping[str, Prox
     return {node: reports[node] for node in split.nodes if node in reports and reports[node].serial == record.serial}
 
 
-def unconfirmed(split: TrafficSplit, record: TrafficRecord) -> Mapping[str, str]:
-    """Return the nodes whose proxies have not confirmed the weights in `record`, each with the reason."""
+def unconfirmed(split: TrafficSplit, record: TrafficRecord, without: Collection[str]) -> Mapping[str, str]:
+    """Return the nodes whose proxies have not confirmed the weights in `record`, each with the reason. Those in `without` need not."""
     reports = reports_for(split, record)
     reasons = {}
-    for node in split.nodes:
+    for node in (node for node in split.nodes if node not in without):
         report = reports.get(node)
         age_s = split.report_age_s(node)
         if not split.is_connected:
@@ -56,16 +58,19 @@ def _unobserved(reports: Mapping[str, ProxyReport]) -> Iterator[str]:
 
 
 class StepObserver:
-    """Observes one step of a rollout. `baseline` replaces the old side's counts while that side has no traffic."""
+    """Observes one step of a rollout."""
 
-    def __init__(self, split: TrafficSplit, clock: Clock, rules: StepRules, record: TrafficRecord, baseline: Counts | None) -> None:
+    def __init__(self, split: TrafficSplit, clock: Clock, rules: StepRules, record: TrafficRecord, results: RolloutResults) -> None:
         self._split = split
         self._clock = clock
         self._rules = rules
         self._record = record
-        self._baseline = baseline
-        self._started_at = self._last_confirmed = clock.now()
-        self._last_response: Instant | None = None
+        self._results = results
+        earlier_counts = [step.counts.old for step in results.steps if step.percent < ALL_PERCENT and step.counts is not None]
+        self._baseline = (earlier_counts[-1] if earlier_counts else Counts()) if rules.percent == ALL_PERCENT else None
+        """Replaces the old side's counts while that side has no traffic."""
+        self._started_at = self._last_confirmed = self._last_observed = clock.now()
+        self._silence = SilenceWatch(rules.percent, results.steps)
         self._first_confirmed: Instant | None = None
         self._samples: deque[tuple[Instant, Comparison]] = deque(maxlen=MAX_SAMPLES)
         self._last_query: tuple[Instant, tuple[Comparison | None, Comparison | None, str]] | None = None
@@ -74,7 +79,7 @@ class StepObserver:
         split = self._split
         rules = self._rules
         now = self._clock.now()
-        missing = unconfirmed(split, self._record)
+        missing = unconfirmed(split, self._record, self._results.without)
         reports = reports_for(split, self._record)
         sides = split.sides()
         if not missing:
@@ -85,7 +90,10 @@ class StepObserver:
         comparisons = await self._from_prometheus(section, held_s) if isinstance(section, PrometheusCounts) else self._from_reports(reports)
         new_down = (f"{node}: {reason}" for node, report in reports.items() if (reason := report.unavailable(rules.new)))
         is_old_down = bool(reports) and all(rules.old in report.down for report in reports.values())
-        open_requests = [report.open_requests[rules.old] for report in reports.values() if rules.old in report.open_requests]
+        counts, _, counts_problem = comparisons
+        is_counted = rules.margins is None or (counts is not None and not counts_problem)
+        if is_counted and sides[rules.new].is_healthy is not None:
+            self._last_observed = now
         return StepView(
             observer_elapsed_s(self._started_at, now),
             held_s,
@@ -96,13 +104,31 @@ class StepObserver:
             unconfirmed_s=observer_elapsed_s(self._last_confirmed, now),
             fallen_back=tuple(node for node, report in reports.items() if report.abandoned_job == self._record.job),
             new_down=next(new_down, ""),
-            silent_s=observer_elapsed_s(self._last_response, self._clock.now()) if self._last_response else 0.0,
-            open_requests=sum(open_requests) if len(open_requests) == len(split.nodes) else None,
+            silence=Silence() if counts is None or counts_problem else self._silence.observe(self._activity(counts, reports, held_s)),
+            blind_s=observer_elapsed_s(self._last_observed, now),
+            open_requests=self._total({node: report.open_requests.get(rules.old) for node, report in reports.items()}),
             unobserved=tuple(_unobserved(reports)),
         )
 
+    def _total(self, by_node: Mapping[str, int | None]) -> int | None:
+        """Return the sum, or None unless every proxy reports its number."""
+        known = {node: number for node, number in by_node.items() if number is not None}
+        return sum(known.values()) if known and known.keys() >= {*self._split.nodes} - {*self._results.without} else None
+
+    def _activity(self, counts: Comparison, reports: Mapping[str, ProxyReport], held_s: float) -> Activity:
+        section = self._split.section
+        is_sticky = any(options.may_be_sticky for options in section.proxies.values())
+        knows_proportion = section.counts is None and "traefik_file" in section.proxies
+        return Activity(
+            held_s,
+            counts.new.requests,
+            counts.old.by_weight if is_sticky or knows_proportion else counts.old.requests,
+            self._total({node: report.open_requests.get(self._rules.new) for node, report in reports.items()}),
+            self._total({node: report.client_connections for node, report in reports.items()}),
+        )
+
     def _comparison(self, new: Counts, old: Counts) -> Comparison:
-        return Comparison(new, old if self._baseline is None else self._baseline)
+        return compare(new, old if self._baseline is None else self._baseline, self._split.section.rollout.min_slow_s)
 
     def _from_reports(self, reports: Mapping[str, ProxyReport]) -> tuple[Comparison | None, Comparison | None, str]:
         problem = "; ".join(f"{node}: {report.counts_problem}" for node, report in reports.items() if report.counts_problem)
@@ -114,8 +140,6 @@ class StepObserver:
         )
         now = self._clock.now()
         samples = self._samples
-        if not samples or samples[-1][1].new != new:
-            self._last_response = now
         samples.append((now, Comparison(new, old)))
         while len(samples) > 1 and observer_elapsed_s(samples[1][0], now) >= RECENT_S:
             samples.popleft()
@@ -125,17 +149,24 @@ class StepObserver:
 
     async def _from_prometheus(self, section: PrometheusCounts, held_s: float) -> tuple[Comparison | None, Comparison | None, str]:
         async def side(name: str, window_s: float, *, has_traffic: bool) -> Counts:
-            return await query_counts(section, name, window_s) if has_traffic else Counts()
+            try:
+                return await query_counts(section, name, window_s) if has_traffic else Counts()
+            except NoData as error:
+                is_unused = error.key == "requests" and name == self._rules.new  # it has no series before its first response
+                if is_unused or held_s < self._results.counts_delay_s:
+                    return Counts()
+                raise
 
         async def query_both_sides(window_s: float) -> Comparison:
             new = side(self._rules.new, window_s, has_traffic=self._rules.percent > 0)
             return self._comparison(*await asyncio.gather(new, side(self._rules.old, window_s, has_traffic=self._baseline is None)))
 
         if self._last_query is None or observer_elapsed_s(self._last_query[0], self._clock.now()) >= QUERY_INTERVAL_S:
+            has_recent = held_s > RECENT_S >= self._results.counts_delay_s
             try:
                 self._last_query = (
                     self._clock.now(),
-                    (await query_both_sides(held_s), await query_both_sides(RECENT_S) if held_s > RECENT_S else None, ""),
+                    (await query_both_sides(held_s), await query_both_sides(RECENT_S) if has_recent else None, ""),
                 )
             except ActionError as error:
                 self._last_query = self._clock.now(), (None, None, str(error))

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from agent.policies.canary import Comparison, Counts, Margins
 from agent.policies.rollout import StepRules
 from agent.policies.traffic import ALL_PERCENT
-from agent.toolkit.text import pluralise
-from agent.toolkit.units import format_elapsed
+from agent.toolkit.text import enumeration, pluralise
+from agent.toolkit.units import format_duration, format_elapsed
 
 
 @dataclass(frozen=True, slots=True)
@@ -18,6 +18,7 @@ class StepResult:
     percent: int
     has_passed: bool
     counts: Comparison | None
+    duration_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +38,11 @@ class RolloutResults:
     """The failures that the proxies could not count."""
     open_requests: int | None = None
     """The number of requests still open on the old side after the drain, or None if it is unknown."""
+    max_silence_s: float = 30.0
+    counts_delay_s: float = 0.0
+    """How long Prometheus may need to count the first requests of a step."""
+    without: tuple[str, ...] = ()
+    """The nodes whose proxies need not confirm the weights."""
 
 
 def success_text(results: RolloutResults) -> str:
@@ -60,19 +66,24 @@ def limitations(results: RolloutResults) -> tuple[str, ...]:
         unobserved.append("latency; that needs Traefik's counters, nginx's access_log or counts.slow")
     if unknown := sum(step.counts.new.unknown for step in results.steps if step.counts is not None):
         unobserved.append(f"the status of {pluralise(unknown, 'gRPC call')}, which the proxy did not record; `counts` can query Prometheus")
+    last = next((step.counts for step in reversed(results.steps) if step.counts is not None), None)
+    if last is not None and last.slow_s is None and last.old.latencies is not None and last.old.latencies.requests:
+        unobserved.append(f"latency, because many requests to {results.old} exceed the largest bucket of the proxy's histogram")
+    if results.without:
+        unobserved.append(f"the proxy on {enumeration(results.without)}, which keeps its weights until its agent is back")
     return tuple(f"not observed: {text}" for text in unobserved)
 
 
 def counts_text(rules: StepRules, counts: Comparison | None) -> str:
     if counts is None or rules.margins is None:
         return "no requests counted"
-    old = f"{rules.old} {_side_text(counts.old, rules.margins)}"
+    old = f"{rules.old} {_side_text(counts.old, rules.margins, counts.slow_s)}"
     if rules.percent == ALL_PERCENT:
         old += " at its last step"
-    return f"{rules.new} {_side_text(counts.new, rules.margins)}; {old}" if rules.percent else old
+    return f"{rules.new} {_side_text(counts.new, rules.margins, counts.slow_s)}; {old}" if rules.percent else old
 
 
-def _side_text(counts: Counts, margins: Margins) -> str:
+def _side_text(counts: Counts, margins: Margins, slow_s: float | None) -> str:
     if not counts.requests:
         return "no requests"
     parts = [pluralise(counts.errors, "error")] if counts.errors or not counts.unknown else []
@@ -81,5 +92,5 @@ def _side_text(counts: Counts, margins: Margins) -> str:
     if counts.unknown:
         parts.append(f"{counts.unknown:,} of unknown status")
     if margins.slow is not None:
-        parts.append(f"{counts.slow:,} slow")
+        parts.append(f"{counts.slow:,} {'slow' if slow_s is None else f'over {format_duration(slow_s)}'}")
     return f"{', '.join(parts)} in {counts.requests:,}"

@@ -1,6 +1,9 @@
 #!/bin/sh
-# Usage: sh deploy.sh IMAGE. Needs jq.
+# Usage: sh deploy.sh IMAGE. Needs jq and flock.
 set -eu
+# A second deployment waits here. Otherwise it could replace the side that the first is rolling out.
+exec 9>> .deploy.lock
+flock 9
 quorate() { docker compose exec -T quorate quorate "$@"; }
 
 status=$(quorate traffic shop --output json)

@@ -11,7 +11,7 @@ from agent.demo.throwaway_postgres import free_port
 from tests.plugins.left_out import require_part
 from tests.polling import eventually_async, limit_s
 from tests.servers.prometheus import Prometheus
-from tests.servers.traffic import BLUE, GREEN, ROLLOUT, shop_behind
+from tests.servers.traffic import BLUE, GREEN, ROLLOUT, counts_from, shop_behind
 from tests.servers.weighted_proxies import browser, fetch
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(600)]
@@ -70,14 +70,20 @@ async def test_a_bad_version_is_rolled_back_although_its_checks_pass(kind, fault
         assert (code, job["identity"] in error) == (1, True)
 
 
-async def test_with_traefik_a_slow_version_is_rolled_back(tmp_path):
-    async with shop_behind("traefik", tmp_path, rollout=ROLLOUT | {"hold": "5m"}) as shop:
-        shop.sides["green"].fault = "slow"
+@pytest.mark.parametrize("kind", ["traefik", "nginx"])
+async def test_latency_is_compared_with_the_old_side_and_slow_first_requests_pass(kind, tmp_path):
+    async with shop_behind(kind, tmp_path, rollout=ROLLOUT | {"steps": [50, 100]}) as shop:
+        blue, green = shop.sides.values()
         shop.send_traffic()
-        code, job = await shop.rollout()
-        counts = job["results"]["steps"][0]["counts"]["new"]
-        assert (code, counts["errors"], counts["slow"], shop.failures) == (1, 0, counts["requests"], {})
-        await shop.until_weights(BLUE)
+        for blue.delay_s, green.delay_s in ((0.0, 0.4), (0.4, 6.0)):
+            code, job = await shop.rollout("--hold", "5m")
+            counts = job["results"]["steps"][0]["counts"]
+            assert (code, counts["new"]["errors"], counts["new"]["slow"], shop.failures) == (1, 0, counts["new"]["requests"], {})
+            assert blue.delay_s < counts["slow_s"] < green.delay_s
+        await eventually_async(lambda: not green.open)
+        blue.delay_s = green.delay_s = 0.0
+        green.cold_requests = 6
+        assert (await shop.rollout())[0] == 0
 
 
 async def test_rollout_with_one_error_in_only_ten_requests_ends_undecided(tmp_path):
@@ -94,7 +100,7 @@ async def test_rollout_with_one_error_in_only_ten_requests_ends_undecided(tmp_pa
         assert (code, job["outcome"], job["results"]["steps"][0]["counts"]["new"]) == (
             3,
             "undecided",
-            {"requests": 10, "errors": 1, "slow": 0, "client_errors": 0, "unknown": 0, "by_weight": 0},
+            {"requests": 10, "errors": 1, "slow": 0, "client_errors": 0, "unknown": 0, "by_weight": 0, "latencies": None},
         )
         await shop.until_weights(BLUE)
 
@@ -118,19 +124,13 @@ async def test_single_step_rollout_measures_the_old_side_first_in_both_direction
 async def test_with_prometheus_as_counter_source_a_rollout_needs_no_proxy_counters(tmp_path):
     """The queries read Traefik's counters, as they would read those of an application behind nginx."""
     with Prometheus(require_part("Prometheus")) as prometheus:
-        series = 'traefik_service_requests_total{service="{side}@file"%s}'
-        counts = {
-            "prometheus": f"http://127.0.0.1:{prometheus.port}",
-            "requests": f"sum(increase({series % ''}[{{window}}]))",
-            "errors": f"sum(increase({series % ',code=~`5..`'}[{{window}}])) or vector(0)",
-            "client_errors": f"sum(increase({series % ',code=~`4..`'}[{{window}}])) or vector(0)",
-        }
+        counts = counts_from(prometheus, 'traefik_service_requests_total{service="{side}@file"%s}')
         async with shop_behind("traefik", tmp_path, counts=counts, rollout=ROLLOUT | {"steps": [50, 100]}) as shop:
             shop.send_traffic()
             rollout = shop.spawn(shop.rollout())
-            await shop.until_weights({"blue": 50, "green": 50})
-            await eventually_async(lambda: shop.sides["green"].requests > 400)
-            assert (await shop.until(bool)).weights["green"] == 50  # no counts, no progress
+            await shop.until(lambda split: split.job)
+            await eventually_async(lambda: len(shop.seen) > 400)
+            assert shop.sides["green"].requests == 0  # no counts, no traffic
             prometheus.start([f"127.0.0.1:{proxy.port}" for proxy in shop.proxies.values()], {}, [f"127.0.0.1:{free_port()}"])
             assert (await rollout)[0] == 0
 

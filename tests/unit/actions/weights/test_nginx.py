@@ -1,3 +1,5 @@
+from dataclasses import replace
+
 import pytest
 
 from actions.base import ActionError
@@ -49,7 +51,9 @@ async def test_requests_are_counted_in_the_access_log_across_a_rotation(nginx, s
         sides["green"].fault = fault
         await answers(nginx.clients, 2)
         await eventually_async(lambda: nginx.access_log.read_text().count("\n") == 2)
-        assert (await proxy.counters(0.3 if fault == "slow" else None)).sides == {"blue": Counters(), "green": counters}
+        counted = (await proxy.counters(0.3 if fault == "slow" else None)).sides
+        assert [replace(side, latencies=None) for side in counted.values()] == [Counters(), counters]
+    assert (counted["green"].latencies.requests, counted["green"].latencies.slower_than(0.3)) == (12, 2)
 
 
 async def test_request_retried_on_the_other_side_counts_as_an_error_of_the_first_side(nginx, sides):

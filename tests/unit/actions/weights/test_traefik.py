@@ -21,15 +21,15 @@ def weights_of(traefik, **options):
 
 async def test_weights_are_applied_read_back_and_counted(traefik, sides):
     proxy = weights_of(traefik)
-    assert ((await proxy.read()).weights, (await proxy.counters(0.3)).sides) == ({}, {"blue": Counters(), "green": Counters()})
+    assert ((await proxy.read()).weights, (await proxy.counters(None)).sides) == ({}, {"blue": Counters(), "green": Counters()})
     await proxy.update({"blue": 95, "green": 5})
     sides["green"].fault = "500"
     sides["green"].every = 2
     assert await answers(traefik.clients, 200) == {"blue": 190, "green": 5, "500": 5}
     assert await proxy.read() == ProxyState({"blue": 95, "green": 5})
-    assert (await proxy.counters(5.0)).sides == {"blue": Counters(190, by_weight=190), "green": Counters(10, 5, by_weight=10)}
-    with pytest.raises(ActionError, match="buckets: 100ms, 300ms, 1200ms, 5s"):
-        await proxy.counters(0.25)
+    assert (await proxy.counters(None)).sides == {"blue": Counters(190, by_weight=190), "green": Counters(10, 5, by_weight=10)}
+    latencies = (await proxy.counters(0.25)).sides["blue"].latencies
+    assert (latencies.requests, [bound_s for bound_s, _ in latencies.slower], latencies.slower_than(5.0)) == (190, [0.1, 0.3, 1.2, 5.0], 0)
 
 
 async def test_sticky_client_leaves_a_side_with_weight_0_which_can_then_be_removed(traefik, sides):

@@ -4,8 +4,9 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from agent.policies.canary import Comparison, Counts, Margins
-from agent.policies.rollout import Outcome, StepRules, StepView, evaluate_drain, evaluate_step
+from agent.policies.canary import Comparison, Counts, Margins, compare
+from agent.policies.rollout import Outcome, Silence, StepRules, StepView, evaluate_drain, evaluate_step
+from agent.toolkit.latencies import Latencies
 
 RULES = StepRules("green", "blue", 25, hold_s=300, patience_s=3600, margins=Margins(0.01, None, 0.1))
 CLEAN = StepView(310, 300, counts=Comparison(Counts(100), Counts(300)))
@@ -51,8 +52,21 @@ UNCONFIRMED = {"edge2": "no report from its agent"}
         ({}, {"counts": TOO_FEW_REQUESTS, "held_s": 30}, Outcome.WAIT),  # long polls have not returned yet
         ({}, {"counts": TOO_FEW_REQUESTS, "recent": BALANCED}, Outcome.PASS),
         ({}, {"counts": Comparison(Counts(660), Counts(3000))}, Outcome.PASS),  # sticky clients
-        ({"percent": 100}, {"silent_s": 100}, Outcome.WAIT),
-        ({"percent": 100}, {"silent_s": 30}, Outcome.PASS),
+        ({}, {"counts": None, "blind_s": 29}, Outcome.WAIT),
+        ({}, {"counts": None, "blind_s": 30}, Outcome.UNDECIDED),
+        ({}, {"counts_problem": "edge2: no metrics", "blind_s": 30}, Outcome.UNDECIDED),
+        ({"margins": None}, {"is_new_healthy": None, "blind_s": 30}, Outcome.UNDECIDED),
+        ({"percent": 0}, {"counts": None, "blind_s": 300}, Outcome.WAIT),  # no client depends on the new side
+        ({}, {"counts": None, "blind_s": 30, "is_old_healthy": False}, Outcome.WAIT),
+        ({"percent": 100}, {"silence": Silence(29, 5)}, Outcome.WAIT),
+        ({"percent": 100}, {"silence": Silence(30, 5)}, Outcome.UNDECIDED),
+        ({"percent": 100}, {"silence": Silence(30, 5, new_connections=10)}, Outcome.ROLL_BACK),
+        ({"percent": 100}, {"silence": Silence(30, 0.3, new_connections=10)}, Outcome.PASS),  # too little traffic to miss a response
+        ({"percent": 100}, {"silence": Silence(300, 5, is_idle=True)}, Outcome.PASS),
+        ({}, {"silence": Silence(30, 0, waiting=10)}, Outcome.ROLL_BACK),
+        ({"counts_delay_s": 60}, {"silence": Silence(59, 0, waiting=10)}, Outcome.WAIT),
+        ({"margins": Margins(0.01, 0.05)}, {"counts": Comparison(Counts(19, slow=19), Counts(300)), "held_s": 2}, Outcome.WAIT),
+        ({"margins": Margins(0.01, 0.05)}, {"counts": Comparison(Counts(20, slow=20), Counts(300)), "held_s": 2}, Outcome.ROLL_BACK),
     ],
 )
 def test_step_passes_waits_or_rolls_back_as_expected(rules, view, outcome):
@@ -68,10 +82,45 @@ def test_step_passes_waits_or_rolls_back_as_expected(rules, view, outcome):
         ({"unconfirmed": UNCONFIRMED}, Outcome.WAIT),
         ({"counts": MANY_ERRORS}, Outcome.ROLL_BACK),
         ({"counts": MANY_ERRORS, "is_old_healthy": False}, Outcome.WAIT),
+        ({"counts": None, "blind_s": 29}, Outcome.WAIT),
+        ({"counts": None, "blind_s": 30}, Outcome.UNDECIDED),
+        ({"silence": Silence(1, 5, has_answered=False), "open_requests": 0}, Outcome.WAIT),
+        ({"silence": Silence(1, 5, has_answered=False, is_idle=True)}, Outcome.PASS),
+        ({"silence": Silence(30, 0.1, has_answered=False)}, Outcome.PASS),
+        ({"silence": Silence(10, 5)}, Outcome.WAIT),
+        ({"silence": Silence(30, 5, waiting=150)}, Outcome.ROLL_BACK),
     ],
 )
 def test_drain_step_never_passes_while_the_new_side_is_failing(view, outcome):
     assert evaluate_drain(replace(RULES, percent=100), replace(CLEAN, **view), drain_s=30).outcome is outcome
+
+
+def taking(*durations_s):
+    slower = tuple((bound_s, sum(duration_s > bound_s for duration_s in durations_s)) for bound_s in (0.1, 0.3, 1.2, 5.0))
+    return Counts(len(durations_s), latencies=Latencies(len(durations_s), sum(durations_s), slower))
+
+
+@pytest.mark.parametrize(
+    ("old_s", "new_s", "min_slow_s", "slow_s", "slow"),
+    [
+        ([0.4] * 10, 6.0, None, 1.2, 1),
+        ([0.01] * 10, 0.15, None, 0.1, 1),
+        ([0.01] * 10, 0.15, 0.25, 0.3, 0),
+        ([0.09] * 10, 0.11, None, 0.3, 0),  # a slight change across a bound
+        ([0.29] * 10, 0.31, 0.3, 0.3, 1),
+        ([0.4] * 10, 6.0, 0.3, 1.2, 1),
+        ([0.02] * 19 + [60.0], 0.5, None, 0.3, 1),  # long polls
+        ([6.0] * 10, 90.0, None, None, 0),
+    ],
+)
+def test_request_is_slow_if_it_is_slow_for_the_old_side(old_s, new_s, min_slow_s, slow_s, slow):
+    counts = compare(taking(new_s), taking(*old_s[:5]) + taking(*old_s[5:]), min_slow_s)
+    assert (counts.slow_s, counts.new.slow) == (slow_s, slow)
+
+
+def test_slow_requests_stay_as_counted_if_an_older_agent_reports_no_latencies():
+    counts = compare(taking(6.0) + Counts(5, slow=4), taking(0.4) + Counts(5), None)
+    assert (counts.slow_s, counts.new.slow) == (None, 4)
 
 
 @pytest.mark.extended

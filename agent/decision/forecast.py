@@ -141,9 +141,8 @@ def _group_reasons(ctx: Context, ranking: Ranking, candidates: tuple[str, ...]) 
             prevents_failover=False,
         )
     if candidates and ctx.group.sites is not None and (delay_s := site_delay_s(ctx, candidates[0])):
-        yield Reason(
-            Blocker.SITE_DELAY, f"{candidates[0]} is in another site, and waits {delay_s:.0f} s for a free lease", prevents_failover=False
-        )
+        sentence = f"{candidates[0]} is in another site, and waits up to {delay_s:.0f} s for a free lease"
+        yield Reason(Blocker.SITE_DELAY, sentence, prevents_failover=False)
     if ctx.active_cooldown is not None:
         yield Reason(Blocker.COOLDOWN, f"forced takeover is suspended: {ctx.active_cooldown.sentence}", prevents_failover=False)
 

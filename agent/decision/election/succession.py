@@ -191,18 +191,28 @@ def site_delay_s(ctx: Context, node: str) -> float:
     """Return how long `node` must wait before taking a free lease, so that members in the last leader's site can take it first.
 
     The result is 0 for a node in that site. The delay depends on how the lease became free: an expired lease may mean a short partition,
-    whereas a released lease shows that the site is reachable.
+    whereas a released lease shows that the site is reachable. So does a vote from that site against the leader.
     """
     group = ctx.group
     record = ctx.record
     if group.sites is None or record is None or not group.are_in_different_sites(node, record.holder):
         return 0.0
-    if not ctx.was_released:
+    if not ctx.was_released and not _is_down_for_its_site(ctx):
         return group.sites.failover_delay_s
     has_candidate_in_leader_site = any(
         name != record.holder and not group.are_in_different_sites(name, record.holder) for name in ctx.ranking.eligible_soon
     )
     return group.terms.takeover_wait_s if has_candidate_in_leader_site else 0.0
+
+
+def _is_down_for_its_site(ctx: Context) -> bool:
+    """Return whether a reachable voter in the leader's site finds the leader down.
+
+    A heartbeat would not be enough: after a partition, it may arrive before the leader's next renewal. A voter waits for that.
+    """
+    assert ctx.record is not None
+    holder = ctx.record.holder
+    return any(vote.voter != holder and not ctx.group.are_in_different_sites(vote.voter, holder) for vote in ctx.down_votes)
 
 
 def switchover_may_lose_writes(ctx: Context) -> bool:

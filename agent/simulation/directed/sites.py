@@ -231,6 +231,28 @@ def site_isolated_sync(scenario: Scenario) -> Script:
     return isolate_then_lose_site(scenario)
 
 
+@directed("site-host-lost-sync", plan=_three_site_plan(75.0, SYNC, OTHER_SITE))
+def host_is_lost_with_remote_candidate(scenario: Scenario) -> Script:
+    """The primary's host is lost while its site stays reachable, and the only candidate is in the other site."""
+    yield from scenario.wait_until_stable()
+    yield from scenario.wait_until(lambda: _sync_site(scenario) == WEST, STABLE_STREAMING_S + 5)
+    yield 1.0
+    _require_primary(scenario).power_off()
+    yield from _expect_primary_in(scenario, WEST, 10.0)
+
+
+@directed("site-host-lost", plan=_three_site_plan(28.0, ASYNC))
+def host_is_lost_with_slow_local_standby(scenario: Scenario) -> Script:
+    """The primary's host is lost, and its site's standby stalls after it has voted."""
+    yield from scenario.wait_until_stable()
+    leader = _require_primary(scenario)
+    local_standby = next(host for host in scenario.world.members if host.site == EAST and host is not leader)
+    leader.power_off()
+    yield scenario.world.plan.spec.terms.takeover_wait_s - 1.5
+    scenario.inject_fault("freeze_agent", local_standby, 2.0)
+    yield from _expect_primary_in(scenario, EAST)
+
+
 @directed("site-crash", plan=_three_site_plan(28.0, ASYNC))
 def primary_crashes_with_slow_local_standby(scenario: Scenario) -> Script:
     """The primary crashes, and its site's standby is slow."""

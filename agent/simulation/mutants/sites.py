@@ -56,6 +56,19 @@ def released_to_any_site() -> Patch:
     return remove_site_delay(after_a_release=True)
 
 
+@mutant("waits-for-a-reachable-site", violates=PROGRESS_AFTER_HEAL, schedule="site-host-lost-sync")
+def waits_for_a_reachable_site() -> Patch:
+    """Another site waits for failover_delay although only the leader's host is lost."""
+    return always_returns(succession._is_down_for_its_site, value=False)
+
+
+@mutant("lost-host-to-any-site", violates=PROGRESS_AFTER_HEAL, schedule="site-host-lost")
+def lost_host_to_any_site() -> Patch:
+    """After the loss of a host, another site does not give the leader's site time to take the lease."""
+    original = succession.site_delay_s
+    return patch_everywhere(original, lambda ctx, node: 0.0 if succession._is_down_for_its_site(ctx) else original(ctx, node))
+
+
 @mutant("redis-leaves-before-reload", violates=PROGRESS_AFTER_HEAL, schedule="site-redis-reloads")
 def redis_leaves_before_reload() -> Patch:
     """A leader whose Redis is down fails over to another site, without first restarting Redis from its saved file."""

@@ -366,7 +366,8 @@ groups:                                # failover groups, each with one lease an
     #sites:                            # for a group that spans sites; default: the sites of its nodes are ignored
       #first: dfw                      # with coordination.consul.sites: the site in which the group is bootstrapped
       #sync_standby: same_site         # with one Consul cluster: same_site, or other_site to lose no write with a site
-      #failover_delay: 1m              # with one Consul cluster: how long other sites wait before they take an expired lease
+      #failover_delay: 1m              # with one Consul cluster: how long other sites wait for the leader's site if it is unreachable
+      #independent: false              # true: do not report that its leader is in another site than those of the other groups
     member_checks: []                  # any of alive, deep, disk and wal: checks of each Postgres or Redis member, named NODE-GROUP-KIND
     #client:                           # the connection that applications use; tested through its route, and against every candidate
       #dsn: host=db.example.test dbname=app user=app   # Postgres
@@ -417,6 +418,9 @@ groups:                                # failover groups, each with one lease an
         #schedule: "0 10 * * 3#1"      # the first Wednesday of each month
         #timezone: UTC
         #allow_data_loss: false        # required with durability: async
+      #rehearsal:                      # with sites: tests that each other site could take over, and changes nothing
+        #schedule: "0 9 * * *"
+        #timezone: UTC
       #restore:                        # restores the newest backup into a temporary directory
         #schedule: "0 4 * * 0"
         #timezone: UTC
@@ -834,9 +838,10 @@ gates:                                 # conditions that a deployment, a CI job 
       #hold: 5m                         # minimum duration of each step
       #patience: 1h                     # maximum duration; the rollout is then undone as undecided
       #drain: 30s                       # the wait for the old side's open requests
+      #max_silence: 30s                 # undo it if the new side completes no response, or cannot be observed, for this long
       #more_errors: 1%                  # allowed excess over the old side's error rate, in percentage points
       #more_client_errors: 10%          # allowed excess of 4xx responses
-      #slow: 300ms                      # nginx, Traefik: a longer request is slow; for Traefik, a bucket of its histogram
+      #slow: 300ms                      # nginx, Traefik: no shorter request is slow; default: it depends on the old side
       #more_slow: 5%                    # allowed excess of slow requests
     #counts:                            # default: the proxy's counters; `none` relies on the checks alone
       #prometheus: http://192.0.2.41:9090

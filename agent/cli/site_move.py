@@ -1,13 +1,15 @@
 """`--site` of `quorate switchover`, `failover` and `recover`: promotes the best member of a site in each group, all at the same time.
 
-Nothing is submitted unless the plans of all groups are acceptable. A group that is already in the site is skipped, so the command can be
-repeated after a partial failure. If each site has its own coordinator, a switchover is a recovery order that may lose nothing.
+Nothing is submitted unless the plans of all groups are acceptable. If a switchover is refused nevertheless, the other groups are moved
+back. A group that is already in the site is skipped, so the command can be repeated after a partial failure. If each site has its own
+coordinator, a switchover is a recovery order that may lose nothing.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence
+import contextlib
+from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from functools import partial
@@ -17,7 +19,7 @@ import typer
 from agent.cli.api_client import ApiClient
 from agent.cli.errors import EXIT_OK, EXIT_UNKNOWN, NoAgentReachable, Refused
 from agent.cli.operator_requests import ApiRequest, ChangePrinter
-from agent.cli.options import ClientOptions, Output, echo, echo_json
+from agent.cli.options import ClientOptions, Output, echo, echo_json, echo_stderr
 from agent.cli.orders import Arguments, Confirmation, confirm_plan, plan_order, print_plan, submit_order
 from agent.cli.override_progress import OrderWatch, Result, deferred_interrupts, result_of, verify_result
 from agent.configuration.group_spec import coordinator_sites
@@ -28,8 +30,10 @@ from agent.reporting.orders import PlanStatus
 from agent.reporting.site_switchover import running_primary, switchover_plan
 from agent.reporting.status import GroupStatus
 from agent.toolkit.errors import UsageError
+from agent.toolkit.polling import Polling
 
 SWITCHOVER = "switchover"
+MOVE_BACK_TIMEOUT_S = 60.0
 PROBE_TIMEOUT_S = 0.5
 """How long to wait for a response from the agents that are assumed down. The wait overlaps with planning the groups."""
 
@@ -61,7 +65,7 @@ class Move:
     result: Result | None = None
     identity: str | None = None
     leader: str | None = None
-    """The group's leader when an ordinary switchover was planned."""
+    """The group's leader when the move was planned."""
 
 
 def move_to_site(request: SiteRequest, confirmation: Confirmation, options: ClientOptions) -> None:
@@ -74,7 +78,7 @@ def move_to_site(request: SiteRequest, confirmation: Confirmation, options: Clie
         if not confirmation.dry_run:
             refusal = confirm_plan(
                 request.site, confirmation, needs_acceptance=any(plan.needs_acceptance for plan in plans)
-            ) or _changed_plan_refusal(moves)
+            ) or _changed_plan_refusal(configuration, request, moves)
     if refusal:
         if options.output is Output.JSON:
             _report(
@@ -87,6 +91,9 @@ def move_to_site(request: SiteRequest, confirmation: Confirmation, options: Clie
         return
     with deferred_interrupts() as is_interrupted, ThreadPoolExecutor(len(moves)) as pool:
         moves = list(pool.map(partial(_execute, reason=confirmation.reason, is_interrupted=is_interrupted), moves))
+        outcomes = {move.result.outcome for move in moves if move.result is not None}
+        if request.kind == SWITCHOVER and outcomes - {"skipped"} == {"done", "refused"}:
+            moves = list(pool.map(partial(_move_back, configuration, confirmation.reason, is_interrupted), moves))
     result = _summary(request, {move.group: move.result for move in moves if move.result is not None})
     _report(request, moves, result, options.output)
     raise typer.Exit(result.exit_code)
@@ -101,9 +108,10 @@ def _plan_all(configuration: Configuration, request: SiteRequest, client: ApiCli
     down = nodes_named(configuration, request.assume_down)
     if site_nodes <= down:
         raise UsageError(f"site {request.site} cannot be both promoted and assumed down")
-    site_first_client = replace(client, addresses=tuple(sorted(client.addresses, key=lambda address: address[0] not in site_nodes)))
+    witnesses = {node for node in down if not any(node in configuration.groups[group].members for group in groups)} - {*request.assume_down}
+    site_first_client = _site_first(client, site_nodes)
     with ThreadPoolExecutor(len(groups) + len(down)) as pool:
-        probes = {node: pool.submit(client.is_alive, node, PROBE_TIMEOUT_S) for node in sorted(down)}
+        probes = {node: pool.submit(client.is_alive, node, PROBE_TIMEOUT_S) for node in sorted(down - witnesses)}
         planned = [pool.submit(_plan, configuration, request, site_first_client, group) for group in groups]
     if running := [node for node, probe in probes.items() if probe.result()]:
         hint = f"For a planned move, use `{replace(request, kind=SWITCHOVER, assume_down=()).command_line(request.group)}`"
@@ -112,17 +120,22 @@ def _plan_all(configuration: Configuration, request: SiteRequest, client: ApiCli
     return [future.result() for future in planned]
 
 
+def _site_first(client: ApiClient, site_nodes: Collection[str]) -> ApiClient:
+    return replace(client, addresses=tuple(sorted(client.addresses, key=lambda address: address[0] not in site_nodes)))
+
+
 def _plan(configuration: Configuration, request: SiteRequest, client: ApiClient, group: str) -> Move:
     """Plan the move of one group, without contacting the agents that are assumed down."""
     nodes = {*configuration.groups[group].members, *configuration.groups[group].witnesses}
     site_nodes = nodes_named(configuration, (request.site,))
     down = nodes_named(configuration, request.assume_down) & nodes
     client = client.among(nodes - down)
-    arguments = Arguments("recover" if request.kind == SWITCHOVER else request.kind, None, tuple(sorted(down)))
+    names = tuple(name for name in request.assume_down if nodes_named(configuration, (name,)) & nodes)
+    arguments = Arguments("recover" if request.kind == SWITCHOVER else request.kind, None, names)
     planner, plan = plan_order(client, group, arguments, request.site)
     client = client.preferring(planner)
     status = client.read(GroupStatus, f"/api/v1/groups/{group}")
-    move = Move(group, client, planner, replace(arguments, node=plan.node))
+    move = Move(group, client, planner, replace(arguments, node=plan.node), leader=status.leader)
     primary = running_primary(status)
     has_one_coordinator = not coordinator_sites(configuration)
     if primary in site_nodes and (plan.refusal or request.kind == SWITCHOVER):
@@ -131,7 +144,7 @@ def _plan(configuration: Configuration, request: SiteRequest, client: ApiClient,
         return replace(move, result=Result("skipped", f"{primary} is the leader, and the group needs no recovery", EXIT_OK))
     if request.kind == SWITCHOVER:
         plan = switchover_plan(status, plan, site_nodes, is_order=not has_one_coordinator)
-        move = replace(move, arguments=None, leader=status.leader) if has_one_coordinator else move
+        move = replace(move, arguments=None) if has_one_coordinator else move
     plan = replace(plan, command=request.command_line(group), refusal=_in_terms_of_sites(plan, status, request))
     return replace(move, plan=plan, result=Result("refused", plan.refusal) if plan.refusal else None)
 
@@ -179,13 +192,19 @@ def _print_plans(plans: Sequence[PlanStatus], output: Output) -> None:
         print_plan(replace(plan, warnings=warnings if plan is plans[-1] else ()), output)
 
 
-def _changed_plan_refusal(moves: Sequence[Move]) -> str:
+def _changed_plan_refusal(configuration: Configuration, request: SiteRequest, moves: Sequence[Move]) -> str:
     """Return an error message if any group's planned move is out of date, or "" if none is.
 
     A group can change while the operator is being prompted, for example. The agent would refuse the outdated move itself, but by then the
     other groups would already have moved.
     """
     for move in moves:
+        if (
+            move.result is None
+            and request.kind == SWITCHOVER
+            and (refusal := _refusal([_plan(configuration, request, move.client, move.group)]))
+        ):
+            return refusal
         if move.result is None and move.arguments is not None and move.plan is not None:
             _, plan = plan_order(move.client.only(move.planner), move.group, move.arguments)
             if plan.token != move.plan.token:
@@ -217,6 +236,26 @@ def _execute(move: Move, reason: str, is_interrupted: Callable[[], bool]) -> Mov
     except NoAgentReachable as error:
         result = Result("unknown", str(error), EXIT_UNKNOWN)
     return replace(move, identity=request.identity or None, result=result)
+
+
+def _move_back(configuration: Configuration, reason: str, is_interrupted: Callable[[], bool], move: Move) -> Move:
+    """Return a group that has moved to the site it came from, as soon as its former primary can take over again."""
+    if move.result is None or move.result.outcome != "done" or move.leader is None:
+        return move
+    request = SiteRequest(SWITCHOVER, configuration.nodes[move.leader].site or "", move.group)
+    echo_stderr(f"{move.group}: moving back to site {request.site}, because another group has not moved")
+    client = _site_first(move.client, nodes_named(configuration, (request.site,)))
+    result = None
+    with contextlib.suppress(Refused, NoAgentReachable):
+        for _ in Polling(MOVE_BACK_TIMEOUT_S, 1.0):
+            back = _plan(configuration, request, client, move.group)
+            if back.result is None or back.result.exit_code == EXIT_OK or is_interrupted():
+                break
+        result = (back if is_interrupted() else _execute(back, reason, is_interrupted)).result
+    if result is not None and result.outcome in ("done", "skipped"):
+        return replace(move, result=Result("refused", f"it was moved back to site {request.site}, because another group has not moved"))
+    note = f"it was not moved back{'' if result is None else f' ({result.sentence})'}. To do that: {request.command_line(move.group)}"
+    return replace(move, result=replace(move.result, notes=(*move.result.notes, note)))
 
 
 def _with_default_result(moves: Sequence[Move], result: Result) -> list[Move]:

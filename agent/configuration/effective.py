@@ -64,6 +64,7 @@ def _drills_tree(group: Group) -> ConfigTree:
     if group.drills is None:
         return {}
     drills = _without({"kill"} if group.has_external_failover else set(), _dump(group.drills))
+    drills = _without({"rehearsal"} if group.sites is None else set(), drills)
     drills["restore"] = _without({"database"} if group.engine == "redis" else set(), _dump(group.drills.restore))
     return {"drills": _without({"restore"} if group.backups is None else set(), drills)}
 

@@ -291,7 +291,9 @@ class GroupSites(Section):
     sync_standby: SyncStandby = SyncStandby.SAME_SITE
     """With one coordinator: the preferred site of the synchronous standby. other_site loses no write with a site, but slows commits."""
     failover_delay: Duration = 60.0
-    """With one coordinator: how long the members of other sites wait before they take an expired lease."""
+    """With one coordinator: how long the members of other sites wait for the leader's site while that is unreachable."""
+    independent: bool = False
+    """The group may lead in another site than the other groups, without that being reported."""
 
 
 def _or_defaults(sites: GroupSites | None) -> GroupSites:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 import agent
@@ -12,6 +13,7 @@ from agent.coordination.health_report import UptimeQuery
 from agent.coordination.history import OutageReader
 from agent.coordination.reading import LONG_AGO_S
 from agent.daemon.priority import competes_with
+from agent.daemon.site_findings import SiteFindings
 from agent.decision.context import UNREACHABLE_AFTER_PERIODS
 from agent.decision.election.quorum import is_fresh
 from agent.decision.operator.order_advice import Advice, advice
@@ -83,6 +85,7 @@ class StatusService:
 
     def __post_init__(self) -> None:
         self._started_at = self._parts.clock.now()
+        self._site_findings = SiteFindings(self._parts)
 
     def status(self) -> StatusDocument:
         """Return this node's complete status document, as of now."""
@@ -189,7 +192,10 @@ class StatusService:
         watch = self._parts.watches.setdefault(name, GroupWatch())
         watch.observe(view, decision.sync_wait, now, self._parts.clock.wall_s())
         wall_s = self._parts.clock.wall_s()
-        full_status = complete_status(watch, full_status, view, decision.forecast.candidates, now, advice(decision.context, wall_s))
+        add_findings = None if view.group.sites is None else partial(self._site_findings.added_to, now=now)
+        full_status = complete_status(
+            watch, full_status, view, decision.forecast.candidates, now, advice(decision.context, wall_s), add_findings
+        )
         return replace(full_status, readiness=readiness_of(full_status, view, wall_s))
 
     def _with_known_heartbeat_age(self, member: MemberStatus, now: Instant) -> MemberStatus:
@@ -236,7 +242,13 @@ class StatusService:
 
 
 def complete_status(
-    watch: GroupWatch, group: GroupStatus, view: View, candidates: tuple[str, ...], now: Instant, advice: Advice | None = None
+    watch: GroupWatch,
+    group: GroupStatus,
+    view: View,
+    candidates: tuple[str, ...],
+    now: Instant,
+    advice: Advice | None = None,
+    add_site_findings: Callable[[GroupStatus], GroupStatus] | None = None,
 ) -> GroupStatus:
     """Add the write availability, lag, failover candidates, sites and verdict to the group's status, as of the last observation."""
     assert watch.writes is not None, "observe() must be called first"
@@ -248,7 +260,8 @@ def complete_status(
     )
     members = tuple(_with_lag(watch, member, view, now) for member in group.members)
     status = replace(group, members=members, writes=writes_status, heirs=candidates, changed_wall_s=watch.changed_wall_s)
-    return with_verdict(status if sites is None else replace(status, sites=sites.sites(view, now)), view.node, advice)
+    status = status if sites is None else replace(status, sites=sites.sites(view, now))
+    return with_verdict(status if add_site_findings is None else add_site_findings(status), view.node, advice)
 
 
 def _with_lag(watch: GroupWatch, member: MemberStatus, view: View, now: Instant) -> MemberStatus:

@@ -11,6 +11,7 @@ from agent.decision.severity import Severity
 MAX_PUBLISHED = 12
 """The most findings of one source in a heartbeat."""
 WRONG_ROUTE = "wrong_route"
+GROUPS_APART = "groups_apart"
 
 
 class FindingState(StrEnum):
@@ -32,6 +33,7 @@ class Source(StrEnum):
     MEMBER = "member"
     SERVER = "server"
     PRECONDITION = "precondition"
+    SITE = "site"
 
 
 @dataclass(frozen=True, slots=True)

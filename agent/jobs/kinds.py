@@ -30,6 +30,9 @@ KINDS: Mapping[tuple[str, str], str] = {
     ("site-drill", "postgres"): "agent.jobs.drills.site:SiteDrill",
     ("site-drill", "redis"): "agent.jobs.drills.site:SiteDrill",
     ("site-drill", "service"): "agent.jobs.drills.site:SiteDrill",
+    ("rehearsal-drill", "postgres"): "agent.jobs.drills.rehearsal:Rehearsal",
+    ("rehearsal-drill", "redis"): "agent.jobs.drills.rehearsal:Rehearsal",
+    ("rehearsal-drill", "service"): "agent.jobs.drills.rehearsal:Rehearsal",
     # Redis
     ("backup", "redis"): "agent.jobs.backups.redis:RedisBackup",
     ("restore", "redis"): "agent.jobs.restores.redis:RedisRestore",

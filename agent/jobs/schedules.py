@@ -44,7 +44,14 @@ def schedules_of(name: str, group: Group) -> Iterator[Schedule]:
         yield Schedule(name, "backup", backup.schedule, backup.timezone, {"type": backup.type})
     if group.drills is None:
         return
-    for kind, drill in (("switchover", group.drills.switchover), ("kill", group.drills.kill), ("restore", group.drills.restore)):
+    drills = group.drills
+    for kind, drill in {
+        "switchover": drills.switchover,
+        "kill": drills.kill,
+        "restore": drills.restore,
+        "rehearsal": drills.rehearsal,
+    }.items():
         if drill.schedule is not None:
             fields = (name, f"{kind}-drill", drill.schedule, drill.timezone)
-            yield Schedule(*fields, start_window_s=DRILL_START_WINDOW_S, runs_while_paused=False, stops_after_failure=kind != "restore")
+            interrupts = kind in ("switchover", "kill")
+            yield Schedule(*fields, start_window_s=DRILL_START_WINDOW_S, runs_while_paused=False, stops_after_failure=interrupts)

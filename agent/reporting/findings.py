@@ -95,7 +95,7 @@ def problem_lines(findings: Iterable[Finding], stated: str = "") -> tuple[str, .
 
 
 def _is_about_its_node(finding: Finding) -> bool:
-    return finding.severity == Severity.CRITICAL and finding.source not in (Source.GROUP, Source.PRECONDITION)
+    return finding.severity == Severity.CRITICAL and finding.source not in (Source.GROUP, Source.PRECONDITION, Source.SITE)
 
 
 def _nodes(findings: Iterable[Finding]) -> str:

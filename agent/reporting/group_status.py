@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from functools import partial
 
-from agent.decision.election.candidate import shared_settings_mismatch
+from agent.decision.election.candidate import shared_settings_mismatch, switchover_obstacle
 from agent.decision.election.quorum import counted_votes, is_fresh
 from agent.decision.failsafe import is_in_force, promise_count
 from agent.decision.findings import Finding, Source, warning
@@ -167,6 +167,7 @@ def _member(view: View, name: str, now: Instant) -> MemberStatus:
     problem = _problem(view, member, role, leader, now)
     current = member if is_fresh(member, view.group.renew_s, now) else None
     vips, endpoints = ((), ()) if member is None else _routing(view, member, is_current=current is not None)
+    primary = view.members.get(leader or "")
     copied = {} if current is None else {field: getattr(current, field) for field in _COPIED_FIELDS}
     return partial(MemberStatus, **copied)(
         name=name,
@@ -189,6 +190,7 @@ def _member(view: View, name: str, now: Instant) -> MemberStatus:
         site=view.group.site_of(name) or "",
         agent_version=member.version if member is not None and view.standby_site is not None else "",
         is_reachable=current is not None,
+        switchover_obstacle="" if primary is None or name == leader else switchover_obstacle(primary.logical_slots, current),
     )
 
 

@@ -7,7 +7,11 @@ from dataclasses import replace
 from agent.decision.blocker import Blocker
 from agent.decision.view import ServiceState
 from agent.reporting.orders import PlanStatus
-from agent.reporting.status import GroupStatus
+from agent.reporting.status import GroupStatus, MemberStatus
+from agent.toolkit.text import size_text
+from agent.toolkit.units import format_elapsed
+
+MAX_LAG_S = 3.0
 
 
 def running_primary(status: GroupStatus) -> str | None:
@@ -33,12 +37,35 @@ def switchover_plan(status: GroupStatus, recovery: PlanStatus, site_nodes: set[s
     node = next((candidate for candidate in status.heirs if candidate in site_nodes and not is_order), recovery.node)
     if failure := next((finding for finding in status.findings if finding.defeats_failover and node and finding.member == node), None):
         return _refused(recovery, failure.refusal)
+    target = next((member for member in status.members if member.name == node), None)
+    if target is not None and (obstacle := target.switchover_obstacle or _lag_obstacle(status, target)):
+        return _refused(recovery, obstacle)
     if is_order or not recovery.node:
         return replace(recovery, warnings=(*recovery.warnings, *status.warnings))
     problem = next((member.problem for member in status.members if member.name == node and node not in status.heirs), "")
     steps = (f"Stop the primary on {status.leader} cleanly. Clients are disconnected.", f"Promote {node}.")
     refusal = problem and f"{node} cannot be promoted ({problem})"
     return PlanStatus(recovery.command, refusal, steps, status.warnings, None, needs_acceptance=False, token="", node=node)
+
+
+def _lag_obstacle(status: GroupStatus, target: MemberStatus) -> str:
+    """Return why the target may not catch up while the primary stops.
+
+    The lag in bytes counts only if that in time is unknown, because the heartbeats of a busy group are always far apart.
+    """
+    if status.max_lag_bytes is None or target.state is not ServiceState.STANDBY:
+        return ""
+    if not target.receiving:
+        return f"{target.name} is not replicating from the primary. See: quorate status {status.name}"
+    if target.lag_s is not None:
+        is_behind = target.lag_s - (target.heartbeat_age_s or 0.0) > MAX_LAG_S
+    else:
+        is_behind = (target.lag_bytes or 0) > status.max_lag_bytes
+    if not is_behind:
+        return ""
+    size = size_text(target.lag_bytes or 0)
+    lag = size if target.lag_s is None else f"{format_elapsed(target.lag_s)} and {size}"
+    return f"{target.name} is {lag} behind, and clients would have to wait for it. Try again when it has caught up"
 
 
 def _refused(plan: PlanStatus, refusal: str) -> PlanStatus:

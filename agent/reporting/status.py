@@ -326,6 +326,8 @@ class MemberStatus:
     """A few words that stand for `problem` in a table, if that has a line of its own."""
     is_stopping: bool = False
     """Its server is shutting down, and serves no new client."""
+    switchover_obstacle: str = ""
+    """Why a switchover to this standby would delay clients or lose a logical slot."""
 
     @property
     def is_kept_read_only(self) -> bool:

@@ -10,7 +10,7 @@ from dataclasses import replace
 from types import MappingProxyType
 
 from agent.decision.blocker import Blocker
-from agent.decision.findings import Finding, Source
+from agent.decision.findings import GROUPS_APART, Finding, Source
 from agent.decision.operator.order import OrderKind
 from agent.decision.operator.order_advice import Advice
 from agent.decision.situation import Situation
@@ -197,7 +197,9 @@ def _serving_verdict(group: GroupStatus, writes: WritesStatus, local_node: str) 
 
 def step_for(finding: Finding, group: GroupStatus, local_node: str) -> Step:
     """Return what to do about a finding that degrades the group."""
-    if finding.source == Source.PRECONDITION:
+    if finding.name == GROUPS_APART:
+        return Step("To reunite them", f"quorate switchover {group.name} --site {finding.subject}")
+    if finding.source in (Source.PRECONDITION, Source.SITE):
         return Step(finding.remedy)
     if finding.source == Source.ROUTE:
         return FIX_ROUTE

@@ -1,4 +1,4 @@
-"""`quorate drill`: run a switchover, kill, restore or site drill, and print its measurements."""
+"""`quorate drill`: run a switchover, kill, restore or site drill or a rehearsal, and print its measurements."""
 
 from __future__ import annotations
 
@@ -24,6 +24,7 @@ class Drill(StrEnum):
     SWITCHOVER = "switchover"
     KILL = "kill"
     RESTORE = "restore"
+    REHEARSAL = "rehearsal"
 
 
 APPLIES_TO = {"now": (Drill.SWITCHOVER, Drill.KILL), "allow_data_loss": (Drill.KILL,), "repo": (Drill.RESTORE,)}
@@ -32,7 +33,9 @@ APPLIES_TO = {"now": (Drill.SWITCHOVER, Drill.KILL), "allow_data_loss": (Drill.K
 @client_command(app)
 def drill(
     group: GroupOrAllArgument = None,
-    kind: Annotated[Drill | None, typer.Argument(metavar="[DRILL]", help="switchover, kill or restore.", show_default=False)] = None,
+    kind: Annotated[
+        Drill | None, typer.Argument(metavar="[DRILL]", help="switchover, kill, restore or rehearsal.", show_default=False)
+    ] = None,
     reason: ReasonOption = "",
     *,
     options: ClientOptions,
@@ -51,7 +54,8 @@ def drill(
     """Run a drill, and compare the measured RTO and RPO with the objectives.
 
     switchover and kill interrupt the service and measure the outage as a client. restore restores the newest backup into a temporary
-    directory, and does not disturb the group. --site moves GROUP, or all groups that have `sites`, to that site and back.
+    directory, and rehearsal tests that each other site could take over; neither disturbs the group.
+    --site moves GROUP, or all groups that have `sites`, to that site and back.
 
     Example: quorate drill pg-main kill --dry-run
     """
@@ -65,7 +69,7 @@ def drill(
             site_drill.run(reason, yes=yes, detach=detach)
         return
     if group is None or kind is None:
-        raise UsageError("expected GROUP and DRILL (switchover, kill or restore), or --site (see: quorate drill --help)")
+        raise UsageError("expected GROUP and DRILL (switchover, kill, restore or rehearsal), or --site (see: quorate drill --help)")
     for name in parameters:
         if kind not in APPLIES_TO[name]:
             raise UsageError(f"--{name.replace('_', '-')} does not apply to the {kind} drill")
@@ -81,7 +85,7 @@ def drill(
         may_lose_writes = warn_of_switchover(group_status(command.client, group))
     else:
         may_lose_writes = kind is Drill.KILL and section.engine != "service" and section.replication != "sync"
-    if kind is not Drill.RESTORE and not yes:
+    if kind in (Drill.SWITCHOVER, Drill.KILL) and not yes:
         _confirm(
             command, kind, "unlogged tables are emptied" * (section.engine == "postgres"), "recent writes can be lost" * may_lose_writes
         )

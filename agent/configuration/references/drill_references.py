@@ -58,6 +58,8 @@ def _client_problems(base: Path, client: Client, engine: str) -> Iterator[Proble
 
 
 def _failover_drill_problems(base: Path, drills: Drills, group: Group) -> Iterator[Problem]:
+    if "rehearsal" in drills.model_fields_set and group.sites is None:
+        yield Problem((*base, "rehearsal"), "the rehearsal requires a `sites` section in this group", ((*base[:2], "sites"),))
     if group.has_external_failover and "kill" in drills.model_fields_set:
         yield Problem((*base, "kill"), "quorate does not control the servers of a Sentinel group, so it has no kill drill; remove this key")
     elif drills.kill.schedule and group.engine != "service" and group.replication is Durability.ASYNC and not drills.kill.allow_data_loss:

@@ -61,6 +61,10 @@ class KillDrill(Scheduled):
     """Allow the drill although replication is asynchronous, so that real writes can be lost."""
 
 
+class RehearsalDrill(Scheduled):
+    """Test that each other site could take over, without changing anything."""
+
+
 class RestoreDrill(Scheduled):
     """Restore the newest backup into a temporary directory, and verify it."""
 
@@ -85,3 +89,5 @@ class Drills(Section):
     """The kill drill."""
     restore: RestoreDrill = RestoreDrill()
     """The restore drill. Requires `backups`."""
+    rehearsal: RehearsalDrill = RehearsalDrill()
+    """The rehearsal of a site's loss. Requires `sites`."""

@@ -240,10 +240,22 @@ def missing_logical_slots(primary: LogicalSlots | None, member: MemberView | Non
     return tuple(slot for slot in primary.failover if slot not in copied)
 
 
+def switchover_obstacle(primary: LogicalSlots | None, member: MemberView | None) -> str:
+    """Return why a planned change of leader to this member would delay clients or lose a slot, or "". A failover does not wait for that."""
+    if member is None:
+        return ""
+    name = member.name
+    if slots := missing_logical_slots(primary, member):
+        lack = f"{name} has no usable copy of the logical replication slot {slots[0]} yet, so the slot would be lost"
+        return f"{lack}. Check that its consumer is running, and see the server log on {name}"
+    if has_replay_backlog(member):
+        backlog = f"{name} still has {size_text(member.replay_lag_bytes or 0)} of WAL to replay, and clients would have to wait for it"
+        return f"{backlog}. Check for queries that block replay on {name}"
+    return ""
+
+
 def is_ready_for_switchover(view: View, name: str) -> bool:
-    """Return whether the leader can hand over to this candidate without a delay or a lost slot. A failover does not wait for that."""
-    member = view.members.get(name)
-    return not has_replay_backlog(member) and not missing_logical_slots(view.service.logical_slots, member)
+    return not switchover_obstacle(view.service.logical_slots, view.members.get(name))
 
 
 def knows_the_timeline(view: View, engine: Engine, name: str) -> bool:

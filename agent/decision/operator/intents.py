@@ -7,10 +7,9 @@ from agent.decision.conditions import may_unseal
 from agent.decision.context import INTENT_TIMEOUT_S, REPLAY_WAIT_S, Context
 from agent.decision.election.candidate import (
     ObjectionKind,
-    has_replay_backlog,
     knows_the_timeline,
-    missing_logical_slots,
     needs_only_sync_set,
+    switchover_obstacle,
 )
 from agent.decision.election.fitness import late_testers
 from agent.decision.election.quorum import FRESH_PERIODS
@@ -19,7 +18,6 @@ from agent.decision.safeguards import resume_refusal, switchover_failure, switch
 from agent.decision.view import Intent, IntentKind, ServiceState
 from agent.decision.wording import state_text
 from agent.toolkit.instant import observer_elapsed_s
-from agent.toolkit.text import size_text
 
 IntentResult = tuple[Intent, IntentOutcome, str]
 
@@ -146,12 +144,8 @@ def _passing_obstacle(ctx: Context, intent: Intent) -> str:
             continue
         if not knows_the_timeline(ctx.view, ctx.engine, name):
             return f"{name} has not replicated from {ctx.view.node} since its promotion. See: quorate status {ctx.group.name}"
-        if slots := missing_logical_slots(ctx.view.service.logical_slots, member):
-            lack = f"{name} has no usable copy of the logical replication slot {slots[0]} yet, so the slot would be lost"
-            return f"{lack}. Check that its consumer is running, and see the server log on {name}"
-        if has_replay_backlog(member):
-            backlog = f"{name} still has {size_text(member.replay_lag_bytes or 0)} of WAL to replay, and clients would have to wait for it"
-            return f"{backlog}. Check for queries that block replay on {name}"
+        if obstacle := switchover_obstacle(ctx.view.service.logical_slots, member):
+            return obstacle
     return ""
 
 

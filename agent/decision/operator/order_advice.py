@@ -135,7 +135,8 @@ def _site_command(ctx: Context, request: OrderRequest) -> str:
     lost_sites = sorted({ctx.group.site_of(name) or "" for name in request.assume_down})
     if ctx.group.sites is None or request.restored or not lost_sites:
         return ""
-    is_whole_site = {*request.assume_down} == {name for site in lost_sites for name in ctx.group.sites.nodes_in(site)}
+    is_whole_site = {*request.assume_down} >= {name for name in ctx.group.members if ctx.group.site_of(name) in lost_sites}
+    is_whole_site = is_whole_site and ctx.group.site_of(request.node) not in lost_sites
     return f"quorate recover --site {ctx.group.site_of(request.node)} --assume-down {','.join(lost_sites)}" if is_whole_site else ""
 
 

@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from agent.decision import sites
 from agent.decision.command import RejoinMode
 from agent.decision.context import Context
-from agent.decision.election.candidate import has_replay_backlog
+from agent.decision.election.candidate import switchover_obstacle
 from agent.decision.lease import LeaseState, Position
 from agent.decision.operator import order_checks
 from agent.decision.operator.order import DataLoss, Order, OrderKind, OrderRequest, Refusal
@@ -54,8 +54,8 @@ def plan(ctx: Context, request: OrderRequest, wall_s: float) -> OrderPlan:
 
     `wall_s` is used to date the loss for the operator and to rank recoveries. No waiting period depends on it.
     """
-    request = replace(request, assume_down=tuple(sorted({node for name in request.assume_down for node in _expand_site_name(ctx, name)})))
     ctx = context_for_order(ctx, request)
+    request = replace(request, assume_down=tuple(sorted({node for name in request.assume_down for node in _expand_site_name(ctx, name)})))
     planner = {OrderKind.FAILOVER: _plan_failover, OrderKind.RECOVER: _plan_recovery, OrderKind.REINIT: _plan_reinit}[request.kind]
     planned = planner(ctx, request, wall_s)
     return planned if planned.order is None else replace(planned, token=_token(ctx, planned.order))
@@ -67,8 +67,9 @@ def context_for_order(ctx: Context, request: OrderRequest) -> Context:
 
 
 def _expand_site_name(ctx: Context, name: str) -> tuple[str, ...]:
-    """Return the nodes of the site with this name, or else the name itself."""
-    return (() if ctx.group.sites is None else ctx.group.sites.nodes_in(name)) or (name,)
+    """Return the nodes of the site with this name, or else the name itself. A witness that still runs there takes part instead."""
+    nodes = () if ctx.group.sites is None else ctx.group.sites.nodes_in(name)
+    return tuple(node for node in nodes if node in ctx.group.members or node not in reachable_nodes(ctx)) if nodes else (name,)
 
 
 def _token(ctx: Context, order: Order) -> str:
@@ -232,11 +233,8 @@ def _unneeded_recovery_refusal(ctx: Context, request: OrderRequest) -> Refusal |
     if ctx.view.standby_site is not None and primary.name not in record.voters:  # each site has a lease
         return None
     if primary.name not in ctx.group.voters and not record.paused:  # a planned move
-        target = ctx.view.members[request.node]
-        if not has_replay_backlog(target):
-            return None
-        backlog = size_text(target.replay_lag_bytes or 0)
-        return Refusal(f"{request.node} still has {backlog} of WAL to replay, and clients would have to wait for it")
+        obstacle = switchover_obstacle(primary.logical_slots, ctx.view.members[request.node])
+        return Refusal(obstacle) if obstacle else None
     alternative = f"quorate resume {name}" if record.paused else f"quorate switchover {name} --to {request.node}"
     is_leader = primary.name == request.node and not record.paused
     return Refusal(f"{primary.name} is the primary, and the group needs no recovery", "" if is_leader else f"Use `{alternative}`")

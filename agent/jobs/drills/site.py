@@ -13,6 +13,7 @@ from agent.jobs.contract import JobFailed, JobRefused, Plan
 from agent.jobs.drills import guards, verdict
 from agent.jobs.drills.failover import POLL_S, Context, FailoverDrill, Parameters, outage_since, stop_client
 from agent.jobs.drills.verdict import Results, Visit
+from agent.jobs.host import Host
 from agent.jobs.record import Step
 from agent.reporting.orders import PlanStatus, plan_status
 from agent.reporting.site_switchover import switchover_plan
@@ -85,15 +86,7 @@ class SiteDrill(FailoverDrill):
         )
 
     def _conditions(self, group: GroupStatus) -> guards.GuardOptions:
-        return replace(super()._conditions(group), move_refusal=self._plan_move(group, self.parameters.site).refusal)
-
-    def _plan_move(self, group: GroupStatus, site: str) -> PlanStatus:
-        groups = self.host.groups
-        site_nodes = nodes_named(self.host.configuration, (site,))
-        recovery = plan_status(self.subject, groups.plan(self.subject, OrderRequest(OrderKind.RECOVER, ""), site))
-        if group.leader in site_nodes:
-            return replace(recovery, refusal=f"{group.leader} in site {site} is already the leader")
-        return switchover_plan(group, recovery, site_nodes, is_order=groups.active_site(self.subject) is not None)
+        return replace(super()._conditions(group), move_refusal=plan_move(self.host, group, self.parameters.site).refusal)
 
     # ------------------------------------------------------------------ steps
 
@@ -124,7 +117,7 @@ class SiteDrill(FailoverDrill):
         async for is_last in Polling(RETURN_GUARDS_TIMEOUT_S, POLL_S):
             await context.ensure_owner()
             group = self._group()
-            conditions = guards.GuardOptions(move_refusal=self._plan_move(group, home_site).refusal)
+            conditions = guards.GuardOptions(move_refusal=plan_move(self.host, group, home_site).refusal)
             guard_results = guards.evaluate(self.host.status(), group, (), conditions)
             if not (refusal := guards.refusal([guard for guard in guard_results if guard.name in RETURN_GUARDS])):
                 break
@@ -161,7 +154,7 @@ class SiteDrill(FailoverDrill):
         group = self._group()
         groups = self.host.groups
         job = context.job
-        plan = self._plan_move(group, site)
+        plan = plan_move(self.host, group, site)
         if plan.refusal or group.leader is None:
             raise JobFailed(f"cannot move to site {site}: {plan.refusal}")
         if groups.active_site(self.subject) is None:
@@ -174,6 +167,15 @@ class SiteDrill(FailoverDrill):
         order = await groups.wait_for_order(self.subject, order)
         if order.outcome is not IntentOutcome.DONE:
             raise JobFailed(f"the move to site {site} was {order.outcome}: {order.sentence}")
+
+
+def plan_move(host: Host, group: GroupStatus, site: str) -> PlanStatus:
+    """Plan what `quorate switchover GROUP --site` would do."""
+    site_nodes = nodes_named(host.configuration, (site,))
+    recovery = plan_status(group.name, host.groups.plan(group.name, OrderRequest(OrderKind.RECOVER, ""), site))
+    if group.leader in site_nodes:
+        return replace(recovery, refusal=f"{group.leader} in site {site} is already the leader")
+    return switchover_plan(group, recovery, site_nodes, is_order=host.groups.active_site(group.name) is not None)
 
 
 def _visit(results: Results) -> Visit:

@@ -225,7 +225,7 @@ def _group_verdicts(group: GroupStatus, node: str) -> Iterator[Verdict | None]:
         yield group.verdict
         return
     for finding in faults:
-        if finding.source in (Source.ROUTE, Source.SERVER) or (finding.source == Source.MEMBER and group.failover_possible):
+        if finding.source in (Source.ROUTE, Source.SERVER, Source.SITE) or (finding.source == Source.MEMBER and group.failover_possible):
             yield (
                 group.verdict if finding is faults[0] else replace(group.verdict, why=finding.problem, step=step_for(finding, group, node))
             )

@@ -1,4 +1,4 @@
-"""Detects a directory whose file system is listed in /etc/fstab but not mounted, as after a boot with `nofail` or `_netdev`."""
+"""Where a directory is mounted from, and whether /etc/fstab lists a file system for it that is not mounted, as with `nofail`."""
 
 from __future__ import annotations
 
@@ -17,6 +17,19 @@ def missing_mount(directory: Path, fstab: Path = FSTAB, mounts: Path = MOUNTS) -
         return None
     resolved = directory.resolve()
     return next((path for path in (resolved, *resolved.parents[:-1]) if path in missing), None)
+
+
+def file_server(directory: Path, mounts: Path = MOUNTS) -> str | None:
+    """Return the host from which `directory` is mounted with NFS or SMB, or None if it is not, or that cannot be determined. Blocks."""
+    try:
+        rows = [line.split() for line in mounts.read_text(encoding="utf-8", errors="surrogateescape").splitlines()]
+    except OSError:
+        return None
+    sources = {_unescaped(row[1]): row[0] for row in rows if len(row) > 1}
+    resolved = directory.resolve()
+    source = next((sources[path] for path in (resolved, *resolved.parents) if path in sources), "")
+    found = re.match(r"//([^/]+)/|\[?([^/\]]+)\]?:/", source)
+    return None if found is None else found[1] or found[2]
 
 
 def _mount_points(table: Path) -> set[Path]:

@@ -7,6 +7,7 @@ import { when } from "./view.js";
 const LEVELS = { succeeded: "good", failed: "bad", aborted: "unknown", undecided: "unknown" };
 const DRILLS = {
   "switchover-drill": "Switchover drill", "kill-drill": "Kill drill", "restore-drill": "Restore drill", "site-drill": "Site drill",
+  "rehearsal-drill": "Rehearsal",
 };
 const isNumber = (value) => typeof value === "number";
 

@@ -35,6 +35,7 @@ groups:
     witnesses: [e3, w3]
     durability: sync                        # inside the active region; the other one replicates asynchronously
     sites: {first: east}
+    drills: {rehearsal: {schedule: "0 9 * * *"}}
     follows_leader:
       - dns: {provider: route53, name: db, zone: example.test, zone_id: Z0123456789ABC, ttl: 5}
     postgres:

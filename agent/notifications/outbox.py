@@ -153,44 +153,58 @@ class Outbox:
         return Message(self._clock.nonce(), self._node, wall_s, (notice,))
 
     async def _send(self) -> float:
-        """Send the next batch if the rate limit allows it. Return the time to wait before the next attempt."""
-        delivered_to = self._queue[0].done
-        batch = tuple(queued for queued in self._queue if queued.done == delivered_to)
-        message = merge_messages(tuple(queued.message for queued in batch))
+        """Send the queue, oldest first, and return the time to wait before the next attempt.
+
+        The messages that the same addresses still lack are one batch. An address that fails gets no later batch, and delays no other.
+        """
+        batches: dict[frozenset[str], list[QueuedMessage]] = {}
+        for queued in self._queue:
+            batches.setdefault(frozenset(queued.done), []).append(queued)
+        failed: list[DeliveryResult] = []
+        delays_s = []
+        for delivered_to, batch in batches.items():
+            message = merge_messages(tuple(queued.message for queued in batch))
+            if (delay_s := self._rate_limit_delay_s(batch, message)) > 0:
+                delays_s.append(min(delay_s, IDLE_INTERVAL_S))
+                continue
+            skipped = delivered_to | {result.address_hash for result in failed}
+            results = await self._transport.send(self._with_remark(message), self._clock.wall_s(), skipped)
+            failed += (result for result in results if not result.is_delivered)
+            self._apply_results(batch, results, is_complete=not failed)
+        if len(delays_s) < len(batches):
+            self._set_problem("; ".join(f"{result.label}: {result.sentence}" for result in failed[:3]))
+            self._retry_delay_s = min(max(FIRST_RETRY_DELAY_S, 2 * self._retry_delay_s), MAX_RETRY_DELAY_S) if failed else 0.0
+        return min([*delays_s, *([self._retry_delay_s] if failed else [])], default=0.0)
+
+    def _rate_limit_delay_s(self, batch: list[QueuedMessage], message: Message) -> float:
+        """Return how long the rate limit holds this batch back, and mark it if it does."""
         now = self._clock.now()
         self._sent_times = tuple(at for at in self._sent_times if observer_elapsed_s(at, now) < self._limit.within_s)
         delay_s = self._limit.delay_s(self._sent_times, now, is_urgent=message.is_urgent)
-        if delay_s > 0:
-            if not all(queued.is_held for queued in batch):
-                self._on_settled(frozenset(queued.message.identity for queued in batch))
-                self._set_queue(tuple(replace(queued, is_held=queued.is_held or queued in batch) for queued in self._queue))
-            return min(delay_s, IDLE_INTERVAL_S)
-        if self._limit.delay_s((*self._sent_times, now), now, is_urgent=False) > 0 and not message.is_urgent:
-            message = replace(
-                message,
-                remark=(
-                    f"Rate limit reached. Further notifications will be sent as one message within {format_elapsed(self._limit.within_s)}."
-                ),
-            )
-        results = await self._transport.send(message, self._clock.wall_s(), frozenset(delivered_to))
-        return self._apply_results(batch, results)
+        if delay_s > 0 and not all(queued.is_held for queued in batch):
+            self._on_settled(frozenset(queued.message.identity for queued in batch))
+            self._set_queue(tuple(replace(queued, is_held=queued.is_held or queued in batch) for queued in self._queue))
+        return delay_s
 
-    def _apply_results(self, batch: tuple[QueuedMessage, ...], results: tuple[DeliveryResult, ...]) -> float:
-        """Update the queue from the delivery results. Return the time to wait before the next attempt."""
+    def _with_remark(self, message: Message) -> Message:
+        now = self._clock.now()
+        if message.is_urgent or self._limit.delay_s((*self._sent_times, now), now, is_urgent=False) <= 0:
+            return message
+        remark = f"Rate limit reached. Further notifications will be sent as one message within {format_elapsed(self._limit.within_s)}."
+        return replace(message, remark=remark)
+
+    def _apply_results(self, batch: list[QueuedMessage], results: tuple[DeliveryResult, ...], *, is_complete: bool) -> None:
+        """Update the queue from the delivery results. The batch stays queued unless it `is_complete`."""
         delivered = [result for result in results if result.is_delivered]
-        failed = [result for result in results if not result.is_delivered]
         identities = frozenset(queued.message.identity for queued in batch)
         if delivered:
             self._sent_times = (*self._sent_times, self._clock.now())
-        if delivered or not failed:
+        if delivered or is_complete:
             self._on_settled(identities)
         done = (*batch[0].done, *(result.address_hash for result in delivered))
         remaining = (replace(queued, done=done) if queued.message.identity in identities else queued for queued in self._queue)
-        self._set_queue(tuple(queued for queued in remaining if failed or queued.message.identity not in identities))
-        self._metrics.notification_ended(self._channel, is_sent=not failed)
-        self._set_problem("; ".join(f"{result.label}: {result.sentence}" for result in failed[:3]))
-        self._retry_delay_s = min(max(FIRST_RETRY_DELAY_S, 2 * self._retry_delay_s), MAX_RETRY_DELAY_S) if failed else 0.0
-        return self._retry_delay_s
+        self._set_queue(tuple(queued for queued in remaining if not is_complete or queued.message.identity not in identities))
+        self._metrics.notification_ended(self._channel, is_sent=len(delivered) == len(results))
 
     def _set_problem(self, problem: str) -> None:
         """Record the delivery error, and log only when delivery starts failing or works again."""

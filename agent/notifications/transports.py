@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import TypeVar
-from urllib.parse import quote, urlsplit
+from urllib.parse import quote, unquote, urlsplit
 
 from actions.base import ActionError
 from actions.command import inherited_environment
@@ -116,7 +116,8 @@ class AppriseTransport:
             environment = await _read(partial(_child_environment, self._proxy))
         except ConfigurationError as error:
             return (DeliveryResult("Apprise", is_delivered=False, sentence="; ".join(error.problems)),)
-        addresses = [(line, address) for line, address in urls if _address_hash(address) not in delivered_to]
+        recipients = ((line, address) for line, url in urls for address in _for_each_recipient(url))
+        addresses = [(line, address) for line, address in recipients if _address_hash(address) not in delivered_to]
         if not addresses:
             return ()
         request = {"addresses": [address for _, address in addresses], "title": title_of(message), "body": text_of(message, wall_s)}
@@ -133,6 +134,16 @@ class AppriseTransport:
 
 Transport = WebhookTransport | AppriseTransport
 """`send` delivers to every address that is not in `delivered_to`. Errors of the receiver or in a file are returned, never raised."""
+
+
+def _for_each_recipient(url: str) -> list[str]:
+    """Split an email URL by its recipients. Apprise reports one result for all, so one rejection would repeat the mail to the others."""
+    found = re.search(r"(?<=[?&]to=)[^&]*", url) if url.startswith("mailto") and not re.search(r"[?&]b?cc=", url) else None
+    if found is None:
+        return [url]
+    recipients = found[0].split(",")
+    is_plain = all("@" in unquote(recipient) for recipient in recipients)  # a name may contain a comma
+    return [f"{url[: found.start()]}{recipient}{url[found.end() :]}" for recipient in recipients] if is_plain else [url]
 
 
 def _address_hash(address: str) -> str:

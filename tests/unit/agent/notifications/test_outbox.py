@@ -168,3 +168,33 @@ async def test_retry_skips_the_addresses_that_already_have_the_message(tmp_path:
     exposition = render(metrics, document()).decode()
     for line in ('sent_total{channel="ops"} 2.0', 'failed_total{channel="ops"} 1.0', 'waiting{channel="ops"} 0.0'):
         assert f"quorate_notifications_{line}" in exposition
+
+
+class TwoAddresses:
+    """A transport to the addresses `working` and `broken`, which records the subjects that each has accepted."""
+
+    def __init__(self):
+        self.accepted = {"working": [], "broken": []}
+        self.is_repaired = False
+
+    async def send(self, sent, _wall_s, delivered_to):
+        results = [
+            DeliveryResult(name, name == "working" or self.is_repaired, "", name) for name in self.accepted if name not in delivered_to
+        ]
+        for result in (result for result in results if result.is_delivered):
+            self.accepted[result.label] += [notice.subject for notice in sent.notices]
+        return tuple(results)
+
+
+@pytest.mark.parametrize("is_repaired", [False, True])
+async def test_broken_address_delays_no_other_and_gets_its_messages_in_order(tmp_path: Path, is_repaired: bool) -> None:
+    clock = ShiftedClock()
+    transport = TwoAddresses()
+    outbox = Outbox("ops", "pg1", transport, HIGH_LIMIT, clock, Metrics(), tmp_path)
+    for subject in ("one", "two", "three"):
+        transport.is_repaired = is_repaired and subject == "three"
+        outbox.put(message(clock, subject))
+        await outbox._send()
+    await outbox.close()
+    assert transport.accepted == {"working": ["one", "two", "three"], "broken": ["one", "two", "three"] * is_repaired}
+    assert bool(outbox.problem) is not is_repaired

@@ -14,7 +14,7 @@ from pydantic import SecretStr
 from agent.configuration.sections.notifications import Channel, Webhook
 from agent.notifications import transports as transports_module
 from agent.notifications.notices import Message, Notice, Stage, build_message
-from agent.notifications.transports import AppriseTransport, DeliveryResult, WebhookTransport
+from agent.notifications.transports import AppriseTransport, DeliveryResult, WebhookTransport, _for_each_recipient
 from agent.reporting.status import Level
 from tests.polling import eventually_async
 from tests.servers.misbehaving import answering, hung, refused
@@ -195,3 +195,17 @@ async def test_both_transports_use_the_channels_proxy(tmp_path: Path) -> None:
                 channel = Channel.model_validate({**target, "proxy": f"http://anna:hunter2@127.0.0.1:{proxy.port}"})
                 assert (await deliver(transports_module.build_transport(channel, "pg2"))).is_delivered
     assert [(headers["Host"], "Proxy-Authorization" in headers) for headers in proxy.request_headers] == [(f"127.0.0.1:{port}", True)] * 2
+
+
+@pytest.mark.parametrize(
+    ("query", "expected"),
+    [
+        ("to=a@x.test,b%40x.test&mode=insecure", ["to=a@x.test&mode=insecure", "to=b%40x.test&mode=insecure"]),
+        ("reply_to=a@x.test,b@x.test", None),
+        ("to=a@x.test,b@x.test&cc=c@x.test", None),
+        ("to=Doe, Jo <a@x.test>", None),
+    ],
+)
+def test_each_recipient_of_an_email_is_an_address_of_its_own(query, expected) -> None:
+    base = "mailto://mail.example.test?from=q@x.test&"
+    assert _for_each_recipient(base + query) == [base + each for each in expected or [query]]

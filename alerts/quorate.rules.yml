@@ -397,11 +397,16 @@ groups:
           summary: "{{ $labels.instance }} is unreachable, and no agent runs {{ $value }} of its critical checks"
           description: "The agent is down or no longer scraped, so a failure of what these checks test would go unnoticed."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratechecksnotrun
-      # The second line keeps a critical alert firing when its agent is lost.
+      # The second line keeps a critical alert firing when its agent is lost. The rest keeps any alert firing while its check is unknown, as
+      # after a restart, unless it is skipped here because its service runs on another node.
       - alert: QuorateCheckUnhealthy
         expr: |
           quorate:check_severity:info{state="unhealthy"} and ignoring (severity) quorate_check_status == 1
           or max without (alertname, alertstate) (ALERTS{alertname="QuorateCheckUnhealthy", alertstate="firing"}) and on (job, instance, check) quorate:critical_check_lost:timestamp
+          or max without (alertname, alertstate) (ALERTS{alertname="QuorateCheckUnhealthy", alertstate="firing"})
+            and on (job, instance, check) quorate_check_status{state="unknown"} == 1
+            unless on (job, instance, check) quorate_check_silenced
+            unless on (job, instance, check) (quorate_check_cause{cause="required_check_unhealthy"} and on (job, check) quorate_check_status{state="healthy"} == 1)
         for: 1m
         annotations:
           # The cause is not a label, because a change of cause would then restart the alert.

@@ -82,3 +82,32 @@ tests:
         eval_time: 24h10m
         exp_samples:
           - {labels: '{alertname="QuorateCheckUnhealthy", instance="full", check="disk"}', value: 1}
+
+  - name: a firing alert resolves only when its check passes, is silenced, or runs elsewhere
+    interval: 15s
+    input_series:
+      - {series: 'up{job="quorate", instance="n1"}', values: "1x60"}
+      # Its agent restarts, so it is unknown for three runs. Later it passes.
+      - {series: 'quorate_check_info{job="quorate", instance="n1", check="restarted", severity="critical"}', values: "1x60"}
+      - {series: 'quorate_check_status{job="quorate", instance="n1", check="restarted", state="unhealthy"}', values: "1x19 0x2 1x16 0x20"}
+      - {series: 'quorate_check_status{job="quorate", instance="n1", check="restarted", state="unknown"}', values: "0x19 1x2 0x37"}
+      - {series: 'quorate_check_status{job="quorate", instance="n2", check="restarted", state="healthy"}', values: "1x60"}
+      # The others are unknown from then on: a required check fails, the service has moved to n2, and an operator has silenced it.
+      - {series: 'quorate_check_info{job="quorate", instance="n1", check="skipped", severity="critical"}', values: "1x60"}
+      - {series: 'quorate_check_status{job="quorate", instance="n1", check="skipped", state="unhealthy"}', values: "1x19 0x40"}
+      - {series: 'quorate_check_status{job="quorate", instance="n1", check="skipped", state="unknown"}', values: "0x19 1x40"}
+      - {series: 'quorate_check_cause{job="quorate", instance="n1", check="skipped", cause="required_check_unhealthy"}', values: "_x20 1x40"}
+      - {series: 'quorate_check_info{job="quorate", instance="n1", check="moved", severity="critical"}', values: "1x60"}
+      - {series: 'quorate_check_status{job="quorate", instance="n1", check="moved", state="unhealthy"}', values: "1x19 0x40"}
+      - {series: 'quorate_check_status{job="quorate", instance="n1", check="moved", state="unknown"}', values: "0x19 1x40"}
+      - {series: 'quorate_check_cause{job="quorate", instance="n1", check="moved", cause="required_check_unhealthy"}', values: "_x20 1x40"}
+      - {series: 'quorate_check_status{job="quorate", instance="n2", check="moved", state="healthy"}', values: "0x19 1x40"}
+      - {series: 'quorate_check_info{job="quorate", instance="n1", check="silenced", severity="critical"}', values: "1x60"}
+      - {series: 'quorate_check_status{job="quorate", instance="n1", check="silenced", state="unhealthy"}', values: "1x19 0x40"}
+      - {series: 'quorate_check_status{job="quorate", instance="n1", check="silenced", state="unknown"}', values: "0x19 1x40"}
+      - {series: 'quorate_check_silenced{job="quorate", instance="n1", check="silenced"}', values: "_x20 1x40"}
+    promql_expr_test:
+      - expr: &unhealthy count by (check) (ALERTS{alertname="QuorateCheckUnhealthy", alertstate="firing"})
+        eval_time: 5m45s
+        exp_samples: [{labels: '{check="restarted"}', value: 1}, {labels: '{check="skipped"}', value: 1}]
+      - {expr: *unhealthy, eval_time: 11m, exp_samples: [{labels: '{check="skipped"}', value: 1}]}

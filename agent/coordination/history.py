@@ -190,11 +190,15 @@ async def read_history(coordinator: Coordinator, group: str, timeout_s: float = 
 
 
 def _after_last_commit(entry: HistoryEntry, commits: Sequence[_LastCommit]) -> HistoryEntry:
-    """Return the entry without the time in which an earlier leader still served. A commit after the outage is due to a wrong clock."""
+    """Return the entry without the time in which an earlier leader still served.
+
+    A commit after the outage is due to a wrong clock, except after a recovery, for which that leader may wrongly have been assumed down.
+    """
     count = bisect_left(commits, entry.epoch, key=lambda commit: commit.epoch)
-    if not count or not entry.started_wall_s < commits[count - 1].wall_s < entry.ended_wall_s:
+    latest_wall_s = math.inf if entry.reason is HistoryReason.RECOVERED else entry.ended_wall_s
+    if not count or not entry.started_wall_s < commits[count - 1].wall_s < latest_wall_s:
         return entry
-    served_s = commits[count - 1].wall_s - entry.started_wall_s
+    served_s = min(entry.duration_s, commits[count - 1].wall_s - entry.started_wall_s)
     steps = tuple(replace(step, at_s=max(0.0, round(step.at_s - served_s, 3))) for step in entry.steps)
     started_wall_s = entry.started_wall_s + served_s
     return replace(entry, started_wall_s=started_wall_s, duration_s=entry.duration_s - served_s, steps=steps, served_s=served_s)

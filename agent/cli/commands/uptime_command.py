@@ -21,6 +21,8 @@ from agent.toolkit.errors import UsageError
 from agent.toolkit.text import pluralise
 from agent.toolkit.time_text import format_time
 
+MIN_GAP_S = 1.0
+
 app = typer.Typer()
 
 LATEST_OUTAGES = 10
@@ -130,7 +132,10 @@ def _outage_row(outage: Outage) -> Sequence[str]:
     cause = outage.message or outage.cause
     if outage.count > 1:
         cause = f"{outage.count} outages until {_time(outage.end_wall_s)}; the longest: {cause}"
-    lasted = _duration(outage.down_s) + (", ongoing" if outage.is_ongoing else "")
+    span_s = outage.end_wall_s - outage.start_wall_s
+    has_gaps = outage.count == 1 and span_s - outage.down_s >= MIN_GAP_S
+    lasted = f"{_duration(span_s)} ({_duration(outage.down_s)} seen down)" if has_gaps else _duration(outage.down_s)
+    lasted += ", ongoing" if outage.is_ongoing else ""
     if outage.maintenance_s:
         lasted = f"{_duration(outage.maintenance_s)}, in a pause"
     return _time(outage.start_wall_s), lasted, outage.name, outage.node or "(group)", cause

@@ -17,6 +17,8 @@ DELIVERY_S = 20.0
 _LENGTH = re.compile(r"after ([\d.]+) (s|min) of downtime")
 _CLAIM = re.compile(r"OUTAGE for \d+ (?:s|min)(?!, as far as)")
 """A node that cannot reach the coordinator says that it may be wrong."""
+_ASSUMPTION = re.compile(r"assuming [\w, -]+ down")
+"""The downtime before a recovery follows from what the operator has stated."""
 _LOSS = re.compile(r"loss of|may be lost")
 
 
@@ -66,7 +68,7 @@ def _has_length(notice: Heard, gap: Gap, gaps: Sequence[Gap]) -> bool:
 
 def false_outages(gaps: Sequence[Gap], heard: Sequence[Heard]) -> Iterator[str]:
     """Yield each claim of an outage that the client has not had. A message can be delayed, so any earlier outage justifies it."""
-    for notice in heard:
+    for notice in (notice for notice in heard if not _ASSUMPTION.search(notice.sentence)):
         is_page = _CLAIM.search(notice.sentence) is not None
         claimed_s = AFTER_S if is_page else notice.length_s or 0.0
         had_s = sum(gap.max_s for gap in gaps if gap.start_s < notice.at_s and gap.max_s > 1)

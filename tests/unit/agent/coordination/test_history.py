@@ -82,9 +82,13 @@ async def test_old_leaders_steps_are_ignored_without_matching_steps_of_the_new_l
     assert await read_history(coordinator, "pg") == (ENTRY,)
 
 
-@pytest.mark.parametrize(("commit_s", "duration_s"), [(-3, 6.0), (4.5, 1.5), (9, 6.0)])
-async def test_outage_begins_no_earlier_than_the_last_commit_of_the_replaced_leader(coordinator, commit_s, duration_s) -> None:
-    await append(coordinator, "main", replace(ENTRY, started_wall_s=1000.0, ended_wall_s=1006.0, duration_s=6.0))
+@pytest.mark.parametrize(
+    ("reason", "commit_s", "duration_s"), [("expired", -3, 6), ("expired", 4.5, 1.5), ("expired", 9, 6), ("recovered", 9, 0)]
+)
+async def test_outage_begins_no_earlier_than_the_last_commit_of_the_replaced_leader(coordinator, reason, commit_s, duration_s) -> None:
+    await append(
+        coordinator, "main", replace(ENTRY, reason=HistoryReason(reason), started_wall_s=1000.0, ended_wall_s=1006.0, duration_s=6.0)
+    )
     await history.append_last_commit(coordinator, "main", 1, 1000.0 + commit_s)
     (entry,) = await read_history(coordinator, "main")
     assert (entry.duration_s, entry.ended_wall_s - entry.started_wall_s) == (duration_s, duration_s)

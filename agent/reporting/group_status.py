@@ -9,7 +9,7 @@ from functools import partial
 from agent.decision.election.candidate import shared_settings_mismatch, switchover_obstacle
 from agent.decision.election.quorum import counted_votes, is_fresh
 from agent.decision.failsafe import is_in_force, promise_count
-from agent.decision.findings import Finding, Source, warning
+from agent.decision.findings import Finding, Source, fault
 from agent.decision.forecast import Reason
 from agent.decision.group import Durability, FenceLayer
 from agent.decision.lease import LeaseState, Position
@@ -97,7 +97,8 @@ def _reported_findings(view: View, now: Instant) -> Iterator[Finding]:
     """Yield what the reachable nodes report. This node's preconditions are added later, because its heartbeat has only some."""
     if view.standby_site is not None and not is_standby_site_reachable(view, now):
         sentence = f"{view.node} cannot reach the coordinator of site {view.standby_site.name}, so the group cannot move there"
-        yield warning(Source.GROUP, "standby_site_unreachable", sentence, view.standby_site.name, view.node)
+        finding = fault(Source.SITE, "standby_site_unreachable", sentence, view.standby_site.name, view.node)
+        yield replace(finding, remedy="Check that site's coordinator, and the link to it")
     for name, member in view.members.items():
         if is_fresh(member, view.group.renew_s, now):
             yield from (replace(finding, node=name) for finding in member.findings)

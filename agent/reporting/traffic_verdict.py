@@ -30,6 +30,9 @@ def _risk_verdict(status: TrafficStatus) -> Verdict | None:
     if status.has_fallen_back and status.weights.get(status.active or "") != 100:
         reason = f"the rollout has stopped, and all traffic returns to {status.active} as soon as that side is healthy"
         return Verdict(Level.FAIR, f"traffic {name}: a rollback is pending", reason, Step("To keep the present weights", set_command))
+    if status.has_fallen_back and status.job:
+        reason = f"this node has lost contact with rollout {status.job}, and sends all traffic to {status.active} again"
+        return Verdict(Level.FAIR, f"traffic {name}: a rollout was abandoned", reason, Step("Check the coordinator", "quorate status"))
     if status.is_overridden:
         reason = f"{status.who} has set the weights, so an unhealthy side keeps its traffic"
         step = Step("To follow the checks again", f"quorate traffic {name} --release")

@@ -23,6 +23,7 @@ from agent.demo.client import fetch_status
 from agent.demo.supervisor import Program, Supervisor
 from agent.demo.throwaway_postgres import free_port
 from agent.reporting.status import Level, Verdict
+from agent.toolkit.waiting import cancel_and_wait
 from agent.watchdog.process import service_pids
 from tests.plugins.left_out import require_part
 from tests.polling import eventually_async, repeat_async
@@ -30,14 +31,19 @@ from tests.servers.alertmanager import Alertmanager
 from tests.servers.etcd import EtcdServer, etcd_cluster
 from tests.servers.freezing import freeze
 from tests.servers.one_process import OneProcess
+from tests.servers.prometheus import Prometheus
 from tests.servers.redis_group import NAMES, RedisGroup
 from tests.servers.relay import Relay
 from tests.servers.restic import ResticRepositories, quorate, replicate
+from tests.servers.traffic import counts_from
 from tests.servers.webhook_receiver import Receiver, receiving
+from tests.servers.weighted_proxies import browser, fetch, running, two_sides
 
 AFTER_S = 1.0
 HEARTBEAT_S = 1.0
 MISSED_HEARTBEATS = 5
+SITE_RPO_S = 10.0
+ROLLED_BACK = "the rollout gives green no traffic"
 TOKEN = "0123456789abcdef" * 4
 
 
@@ -55,6 +61,9 @@ class WatchedSite:
         self.group: RedisGroup | None = None
         self.repositories: ResticRepositories | None = None
         self.switch: Receiver | None = None
+        self.prometheus: Prometheus | None = None
+        self._group_keys: dict[str, object] = {}
+        self._is_rolling_out = False
         self._last_heartbeat = (0, time.monotonic())
         self.sections: dict[str, Any] = {
             "state_dir": str(folder / "state"),
@@ -122,14 +131,43 @@ class WatchedSite:
         del self.sections["notifications"]["pager"]
         self.sections["notifications"]["pulse"] = {"webhook": {"url": self.switch.url}, "every": f"{HEARTBEAT_S}s"}
 
+    async def with_rollout(self) -> None:
+        """The split `shop` behind an HAProxy on `victim`, with clients. Its rollout stays at 50 %."""
+        self.sides = await self._stack.enter_async_context(two_sides())
+        self.proxy = self._stack.enter_context(running("haproxy", self.sides))
+        for name, side in self.sides.items():
+            self.sections["checks"][name] = {"type": "http", "url": f"http://127.0.0.1:{side.health_port}/health"}
+        split = {"on": [self.victim], "sides": {name: {"needs": [name]} for name in self.sides}, "haproxy": self.proxy.options}
+        self.sections["traffic"] = {"shop": {**split, "rollout": {"steps": [50, 100], "hold": "30m"}}}
+
+        async def send_requests() -> None:
+            async with browser() as session, asyncio.TaskGroup() as requests:
+                await repeat_async(lambda: asyncio.sleep(0, requests.create_task(fetch(session, f"{self.proxy.clients}/patient", 600))))
+
+        self._stack.push_async_callback(cancel_and_wait, asyncio.create_task(send_requests()))
+
+    async def with_prometheus(self) -> None:
+        self.prometheus = self._stack.enter_context(Prometheus(require_part("Prometheus")))
+        self.prometheus.start([f"127.0.0.1:{side.health_port}" for side in self.sides.values()], {}, [f"127.0.0.1:{free_port()}"])
+        self.sections["traffic"]["shop"]["counts"] = counts_from(self.prometheus, 'requests_total{side="{side}"%s}')
+
+    async def with_two_sites(self) -> None:
+        """r1 and r2 are in the active site, and r3 in the other one."""
+        (self.west_etcd,) = self._stack.enter_context(etcd_cluster(servers=1)).servers
+        self.sections["coordination"] = {"etcd": {"sites": {"east": {"url": self.etcd.url}, "west": {"url": self.west_etcd.url}}}}
+        sites = {"r1": "east", "r2": "east", "r3": "west"}
+        self.sections["nodes"] = {name: {"api": f"127.0.0.1:{free_port()}", "site": site} for name, site in sites.items()}
+        self._group_keys = {"sites": {"first": "east"}, "objectives": {"failover": {"rpo": f"{SITE_RPO_S}s"}}}
+
     async def with_backups(self) -> None:
         self.repositories = ResticRepositories(self.folder)
 
     async def with_group(self) -> None:
         """The Redis group `cache`. Once it has started, `observer` and `victim` are its standbys. Call this last."""
-        keys = {"lease": {}, **({} if self.repositories is None else self.repositories.keys())}
+        keys = {"lease": {}, **self._group_keys, **({} if self.repositories is None else self.repositories.keys())}
         self.group = RedisGroup(require_part("Redis"), self.folder, {}, keys, self.sections)
         self._stack.push_async_callback(self.group.close)
+        self.group.api |= {name: node["api"] for name, node in self.sections.get("nodes", {}).items()}
         self.api = self.group.api
         self.supervisor = self.group.supervisor
 
@@ -151,6 +189,11 @@ class WatchedSite:
             await replicate(self.group, "saved")
             await quorate(self.group, "backup", "run", "cache")
         await eventually_async(self._is_settled, what="all verdicts are good")
+        if "traffic" in self.sections:
+            command = (sys.executable, "-m", "agent", "rollout", "shop", "--detach", "--config", str(file), "--node", self.observer)
+            assert await (await asyncio.create_subprocess_exec(*command)).wait() == 0
+            await eventually_async(lambda: self.sides["green"].requests > 50)
+            self._is_rolling_out = True
         self.pager.accepted.clear()
 
     async def _is_settled(self) -> bool:
@@ -162,9 +205,12 @@ class WatchedSite:
     # ------------------------------------------------------------ what a person sees
 
     async def verdicts(self) -> tuple[Verdict, ...]:
-        """Return what `quorate status --check` prints on `observer`."""
+        """Return what `quorate status --check` prints on `observer`, and whether a rollout has given up."""
         status = await fetch_status(self.api[self.observer])
-        return () if status is None else status.verdicts
+        if status is None:
+            return ()
+        has_given_up = self._is_rolling_out and status.traffic[0].weights["green"] == 0
+        return (*status.verdicts, *[Verdict(Level.FAIR, ROLLED_BACK)] * has_given_up)
 
     def messages(self) -> list[str]:
         """Return the event and subject of each problem that the pager has received, and the alarm of the dead man's switch."""

@@ -19,7 +19,7 @@ from agent.notifications.dedup import NON_URGENT_DELAY_FACTOR
 from agent.reporting.status import Level
 from tests.integration.agents import backup_agent
 from tests.polling import eventually_async, limit_s
-from tests.servers.watched_site import AFTER_S, watched_site
+from tests.servers.watched_site import AFTER_S, ROLLED_BACK, SITE_RPO_S, watched_site
 from tests.servers.watched_site import WatchedSite as Site
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]
@@ -41,7 +41,7 @@ class Source:
     """None if no agent is left to give a verdict."""
     message: str
     skipped_s: float = 0.0
-    """The part of the stated time that the site's agents do not wait."""
+    """The part of the stated time that the site's agents do not wait. It is negative for a limit that the stated time excludes."""
 
 
 GROUP = (Site.with_group,)
@@ -49,6 +49,9 @@ CHECK = (Site.with_check,)
 GATE = (Site.with_check, Site.with_gate)
 REMEDIATION = (Site.with_one_node, Site.with_check, Site.with_remediation)
 BACKUP = (Site.with_backups, Site.with_group)
+ROLLOUT = (Site.with_rollout,)
+COUNTED_ROLLOUT = (Site.with_rollout, Site.with_prometheus)
+TWO_SITES = (Site.with_two_sites, Site.with_group)
 CHANNEL = (Site.with_one_node, Site.with_check, Site.with_chat)
 HEARTBEAT = (*CHANNEL, Site.with_heartbeat_instead_of_pager)
 
@@ -63,6 +66,11 @@ JOB = (None, lambda site: site.job.cancel())  # its last call remains on disk
 ALERTMANAGER = (lambda site: site.alertmanager.kill(), lambda site: site.alertmanager.freeze())
 REPOSITORY = (Site.remove_repository, Site.freeze_repository)
 BACKUP_REPORT = (None, Site.stop_backup_reports)  # the last one remains in the coordinator
+NEW_SIDE = (lambda site: setattr(site.sides["green"], "fault", "drops"), lambda site: setattr(site.sides["green"], "fault", "hangs"))
+PROXY = (lambda site: site.proxy.kill(), lambda site: site.proxy.freeze())
+PROMETHEUS = (lambda site: site.prometheus.kill(), lambda site: site.prometheus.freeze())
+REPLICATION = (lambda site: site.kill_server("r3"), lambda site: site.group.raw_reply("r3", "CLIENT", "PAUSE", "900000", "WRITE"))
+SITE_COORDINATOR = (lambda site: site.west_etcd.kill(), lambda site: site.west_etcd.freeze())
 RECEIVER = (lambda site: site.during_an_outage(site.revoke_chat), lambda site: site.during_an_outage(site.chat_link.cut))
 URL_FILE = (lambda site: (site.folder / "chat.url").unlink(), None)  # an outdated URL is a receiver that refuses
 
@@ -72,6 +80,7 @@ OF_CLOSED_GATE = (r"^gate deploy is closed", "gate.changed deploy")
 OF_UNKNOWN_GATE = (r"^gate deploy is unknown", "gate.changed results for deploy")
 OF_REMEDIATIONS = (r"^remediations cannot run", "check.changed all remediations")
 OF_BACKUP = (r"^cache-backup is ", "check.changed cache-backup")
+OF_ROLLOUT = (ROLLED_BACK, "job.failed shop")
 OF_CHANNEL = (r"^r1 cannot deliver notifications to channel chat", "notification.failed chat on r1")
 
 SOURCES = (
@@ -93,6 +102,13 @@ SOURCES = (
     Source("backup", "a repository", BACKUP, *REPOSITORY, *OF_BACKUP, skipped_s=READ_INTERVAL_S - backup_agent.READ_INTERVAL_S),
     Source("backup", "the leader's report", BACKUP, *BACKUP_REPORT, *OF_BACKUP),
     Source("backup", "the coordinator", BACKUP, *COORDINATOR, OF_BACKUP[0], OF_GROUP[1]),
+    Source("rollout", "the new side", ROLLOUT, *NEW_SIDE, *OF_ROLLOUT),
+    Source("rollout", "a proxy", ROLLOUT, *PROXY, ROLLED_BACK, "traffic.at_risk shop"),
+    Source("rollout", "a proxy's agent", ROLLOUT, *AGENT, ROLLED_BACK, "traffic.at_risk shop"),
+    Source("rollout", "Prometheus", COUNTED_ROLLOUT, *PROMETHEUS, *OF_ROLLOUT),
+    Source("rollout", "the coordinator", ROLLOUT, *COORDINATOR, r"^traffic shop: a rollout was abandoned", "traffic.at_risk shop"),
+    Source("site", "its replication", TWO_SITES, *REPLICATION, *OF_GROUP, skipped_s=-SITE_RPO_S),
+    Source("site", "its coordinator", TWO_SITES, *SITE_COORDINATOR, *OF_GROUP),
     Source("channel", "its receiver", CHANNEL, *RECEIVER, *OF_CHANNEL),
     Source("channel", "its files and Apprise", CHANNEL, *URL_FILE, *OF_CHANNEL),
     Source("heartbeat", "the last working channel", HEARTBEAT, *RECEIVER, OF_CHANNEL[0], "no heartbeat"),

@@ -121,17 +121,23 @@ def test_the_rollout_example_deploys_a_good_version_and_rolls_a_bad_one_back(doc
     setup = f"cd {directory}; PATH={require_part('jq').parent}:$PATH"
     clients = f"curl -s --rate 50/s -w ' %{{http_code}}\\n' 'http://127.0.0.1:8000/[1-999999]' > {directory}/answers"
 
-    def deploy(image: str) -> tuple[int, set[str]]:
-        """Deploy the image. Return the exit code, and the responses that clients received meanwhile."""
-        result = docker.try_shell(f"{setup}; {clients} & trap 'kill $!' EXIT; sh deploy.sh {image}")
+    def deploy(*images: str) -> tuple[list[int], set[str]]:
+        """Start a deployment of each image, half a second apart. Return the exit codes, and the responses that clients received."""
+        starts = "".join(
+            f"(sh deploy.sh {image} && echo 0 || echo $?) | tail -1 > {number}.code & pids+=($!); sleep 0.5; "
+            for number, image in enumerate(images)
+        )
+        result = docker.try_shell(f"{setup}; {clients} & client=$!; trap 'kill $client' EXIT; {starts}wait ${{pids[@]}}")
         print(result.stdout, result.stderr)  # noqa: T201 - shown when the test has failed
-        return result.returncode, set((directory / "answers").read_text(encoding="utf-8").splitlines()[:-1])
+        codes = [int((directory / f"{number}.code").read_text(encoding="ascii")) for number in range(len(images))]
+        return codes, set((directory / "answers").read_text(encoding="utf-8").splitlines()[:-1])
 
     try:
         docker.shell(f"{setup}; docker compose up -d")
         assert retry_until_output(docker, "curl -sf http://127.0.0.1:8000/") == "1.0"
-        assert deploy("shop:1.1") == (0, {"1.0 200", "1.1 200"})
-        assert deploy("shop:1.2") == (1, {"1.1 200", "1.2 500"})
+        assert deploy("shop:1.1") == ([0], {"1.0 200", "1.1 200"})
+        assert deploy("shop:1.2") == ([1], {"1.1 200", "1.2 500"})
+        assert deploy("traefik/whoami:latest", "shop:1.1") == ([0, 0], {"1.0 200", "1.1 200"})
         docker.shell(f"{setup}; docker compose down -t 0; docker compose up -d")
         assert retry_until_output(docker, "curl -sf http://127.0.0.1:8000/") == "1.1"
         docker.shell(f"{setup}; docker compose kill green")

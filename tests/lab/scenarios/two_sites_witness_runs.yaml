@@ -5,7 +5,7 @@ hosts: {e1: {site: east}, e2: {site: east}, e3: {site: east, witness: true}, w1:
 links: [{between: [east, west], round_trip: 80ms}]
 coordinator: {per_site: true}
 start: {leader: e1}
-group: {durability: sync, sites: {first: east}}
+group: {sites: {first: east}}
 other_groups:
   cache: {engine: redis, group: {sites: {first: east}}, settings: {appendonly: "yes"}}
 workload: {every: 50ms}

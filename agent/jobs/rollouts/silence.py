@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from agent.jobs.rollouts.results import StepResult
 from agent.policies.canary import Counts
@@ -32,19 +32,27 @@ class SilenceWatch:
         self._odds = 0.0 if percent == ALL_PERCENT else percent / (ALL_PERCENT - percent)
         self._rate_per_s = _rate_per_s(earlier[-1], percent) if earlier else 0.0
         self._first: Activity | None = None
-        self._last_answer: Activity | None = None
+        self._baseline: Activity | None = None
+        """The activity when the current silence began."""
+        self._has_answered = False
 
     def observe(self, activity: Activity) -> Silence:
         first = self._first = self._first or activity
-        last = self._last_answer or first
+        last = self._baseline or first
         if activity.responses > last.responses:
-            last = self._last_answer = activity
+            last = activity
+            self._has_answered = True
+        last = self._baseline = replace(  # a proxy may report for the first time after the silence has begun
+            last,
+            open_requests=activity.open_requests if last.open_requests is None else last.open_requests,
+            client_connections=activity.client_connections if last.client_connections is None else last.client_connections,
+        )
         own_rate_per_s = (last.responses - first.responses) / max(1.0, last.held_s - first.held_s)
         by_weight = round(self._odds * (activity.old_responses - last.old_responses))
         return Silence(
             duration_s=activity.held_s - last.held_s,
             expected_per_s=max(self._rate_per_s, own_rate_per_s if last.responses - first.responses >= MIN_REQUESTS else 0.0),
-            has_answered=self._last_answer is not None,
+            has_answered=self._has_answered,
             waiting=max(by_weight, _increase(last.open_requests, activity.open_requests)),
             new_connections=_increase(last.client_connections, activity.client_connections),
             is_idle=0 in (activity.open_requests, activity.client_connections),

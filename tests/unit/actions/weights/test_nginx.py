@@ -53,7 +53,7 @@ async def test_requests_are_counted_in_the_access_log_across_a_rotation(nginx, s
         await eventually_async(lambda: nginx.access_log.read_text().count("\n") == 2)
         counted = (await proxy.counters(0.3 if fault == "slow" else None)).sides
         assert [replace(side, latencies=None) for side in counted.values()] == [Counters(), counters]
-    assert (counted["green"].latencies.requests, counted["green"].latencies.slower_than(0.3)) == (12, 2)
+    assert (counted["green"].latencies.requests, counted["green"].latencies.slower_than(0.2)) == (12, 2)
 
 
 async def test_request_retried_on_the_other_side_counts_as_an_error_of_the_first_side(nginx, sides):

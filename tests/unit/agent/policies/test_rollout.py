@@ -4,6 +4,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
+from agent.jobs.rollouts.silence import Activity, SilenceWatch
 from agent.policies.canary import Comparison, Counts, Margins, compare
 from agent.policies.rollout import Outcome, Silence, StepRules, StepView, evaluate_drain, evaluate_step
 from agent.toolkit.latencies import Latencies
@@ -202,3 +203,10 @@ def test_simulated_rollouts_pass_as_often_as_documented(errors, has_outage, expe
     pass_rates = tuple(100 * sum(rollout_passes(random, rate, errors, has_outage) for _ in range(RUNS)) / RUNS for rate in (0.5, 5, 50))
     print(pass_rates)  # noqa: T201 - with -s, for tests/bench/figures.md
     assert pass_rates == pytest.approx(expected, abs=10)
+
+
+def test_connections_are_counted_from_the_first_report_that_has_them():
+    watch = SilenceWatch(100, [])
+    reports = [(0, None), (0, 4), (0, 54), (1, 60), (1, 61)]
+    silences = [watch.observe(Activity(held_s, responses, 0, None, count)) for held_s, (responses, count) in enumerate(reports)]
+    assert [(silence.duration_s, silence.new_connections) for silence in silences] == [(0, 0), (1, 0), (2, 50), (0, 0), (1, 1)]

@@ -279,14 +279,9 @@ def _observe_leader(view: View, name: str, now: Instant) -> WriteObservation:
     has_reported_since = reported is not None and observer_elapsed_s(probe.since, reported.at) > renew_s
     if reported is not None and has_reported_since and not _is_failure_confirmed(view, name, now):
         return replace(reported, is_contested=True)
-    if view.group.engine == "service" and not has_reported_since and _is_lease_running(view, now):
+    if view.group.engine == "service" and observer_elapsed_s(probe.since, now) < view.group.terms.ttl_s:
         return WriteObservation(name, now, probe.sentence, accepts_writes=None)  # it keeps its VIP while its agent restarts
     return WriteObservation(name, probe.probed_at, probe.sentence, _failure_start(view, probe), accepts_writes=False)
-
-
-def _is_lease_running(view: View, now: Instant) -> bool:
-    observed = view.lease.observed_lease
-    return observed is not None and observer_elapsed_s(observed.since, now) < view.group.terms.ttl_s
 
 
 def _failure_start(view: View, probe: Observation) -> Instant | None:

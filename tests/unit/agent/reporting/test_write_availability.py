@@ -61,7 +61,7 @@ def test_probe_outweighs_a_heartbeat_from_before_the_promotion(state, age_s, acc
 
 
 @pytest.mark.parametrize(("after_s", "accepts_writes"), [(0.0, None), (6.0, False)])
-def test_silent_agent_of_a_service_is_an_outage_only_once_its_lease_has_run_out(after_s, accepts_writes) -> None:
+def test_silent_agent_of_a_service_is_an_outage_only_after_the_ttl(after_s, accepts_writes) -> None:
     now = NOW.after(after_s)
     view = standby_view(observation=replace(observation_of_leader(writable=False), probed_at=now))
     view = replace(view, group=replace(view.group, engine="service"))

@@ -19,7 +19,7 @@ _CLAIM = re.compile(r"OUTAGE for \d+ (?:s|min)(?!, as far as)")
 """A node that cannot reach the coordinator says that it may be wrong."""
 _ASSUMPTION = re.compile(r"assuming [\w, -]+ down")
 """The downtime before a recovery follows from what the operator has stated."""
-_LOSS = re.compile(r"loss of|may be lost")
+_LOSS = re.compile(r"loss of|may be lost|restore point is lost|[Aa]ny writes .{1,40} are lost")
 
 
 @dataclass(frozen=True)

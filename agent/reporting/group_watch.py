@@ -28,6 +28,8 @@ if TYPE_CHECKING:
 
 INCONCLUSIVE_PERIODS = 2.5
 """An unknown state is not passed to the listener until the next probe has ended. If that fails, the outage includes this time."""
+MAX_UNSAVED_WRITES = 3
+"""How often a leader may have written its lease after the saved mark: a renewal, a change of the sync set, and the adoption."""
 
 
 class GroupWatch:
@@ -183,16 +185,21 @@ def _outage_start_before_restart(
 ) -> Instant | None:
     """Return the start of an outage that the previous agent process saw or, if it saw none, a time before its next renewal was due.
 
-    Return None if the epoch has changed or the lease has been renewed more than once since then. If clients are served, only a short
+    Return None if the lease has advanced since then by more than that process may have failed to save. If clients are served, only a short
     restart counts, because the outage may have ended at any time during it.
     """
     record = view.lease.record
-    if record is None or last_seen.mark.epoch != record.epoch or record.sequence - last_seen.mark.sequence > 1:
+    if record is None:
+        return None
+    is_holder = record.holder == view.node
+    has_just_taken = is_holder and record.epoch == last_seen.mark.epoch + 1
+    unseen_writes = record.sequence - (0 if has_just_taken else last_seen.mark.sequence)
+    if not (has_just_taken or record.epoch == last_seen.mark.epoch) or unseen_writes > (MAX_UNSAVED_WRITES if is_holder else 1):
         return None
     inherited_wall_s = view.inherited_outage_wall_s
     if observation.accepts_writes and (inherited_wall_s is None or wall_s - last_seen.wall_s > view.group.terms.ttl_s):
         return None
-    start_wall_s = last_seen.wall_s + view.group.renew_s / 2 if inherited_wall_s is None else inherited_wall_s
+    start_wall_s = inherited_wall_s or last_seen.wall_s + (0.0 if has_just_taken else view.group.renew_s / 2)
     return now.after(min(0.0, start_wall_s - wall_s))
 
 

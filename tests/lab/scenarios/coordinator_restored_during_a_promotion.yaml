@@ -1,8 +1,8 @@
 about: >-
   This shows a limit in docs/safety.md. The coordinator is restored while the winner of an election is being promoted, and the winner is
   too slow to see it. The loser's delayed takeover then commits, which a script imitates by writing its record. The winner becomes the
-  primary of an epoch that the coordinator gives to the loser. The loser is not promoted beside it. The next epoch needs `recover` if an
-  agent has seen a later renewal than the script's record, and otherwise an election begins it.
+  primary of an epoch that the coordinator gives to the loser. The loser is not promoted beside it. If an agent has seen a later renewal
+  than the script's record, `recover` gives the lease to the primary. Otherwise an election begins the next epoch.
 coordinator: {type: consul}  # etcd is restored by a restart of its servers, which takes longer than the promotion may
 start: {leader: h1, coordinator_leader: h1}
 group: {lease: {ttl: 20s}}
@@ -32,8 +32,8 @@ steps:
   - wait: 6s  # the server that returns makes the coordinator elect again, which would outdate the advice
     host: h1
     shell: |
-      has_later_epoch() { prints True status "epoch > 2"; }
-      recover_if_advised() { if advises 'quorate recover *'; then obey "$ADVICE" --accept-data-loss || exit; fi; has_later_epoch; }
+      is_settled() { prints True status "epoch > 2" || key quorate/main/lease | prints $(< $LAB/winner) json holder; }
+      recover_if_advised() { if advises 'quorate recover *'; then obey "$ADVICE" --accept-data-loss || exit; fi; is_settled; }
       eventually recover_if_advised
       eventually rebuild main
 until: whole

@@ -154,7 +154,7 @@ class TraefikWeights(WeightedProxy[TraefikWeightOptions]):
             raise ActionError(f"there are no Traefik metrics at {url} (HTTP {response.status}). Enable them with --metrics.prometheus")
         sides = await in_thread(parse_counters, response.text, self._services, slow_s)
         connections = await in_thread(parse_connections, response.text, await self._entry_points())
-        unobserved = "responses that break off, which Traefik does not count"
+        unobserved = "responses that break off or hang, which Traefik does not count"
         if reason := await self._disproportion_reason():
             sides = {side: replace(counters, by_weight=0) for side, counters in sides.items()}
             return Reading(sides, (f"{unobserved}; they cannot be inferred from the weights, because {reason}",), connections)

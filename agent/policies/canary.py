@@ -28,6 +28,8 @@ Z_SCORE = 1.645
 """The standard score for a one-sided confidence of 95 %."""
 MAX_REQUESTS_FOR_PROOF = 1_000_000
 SHORTFALL_SIGNIFICANCE = 0.00001
+SHORTFALL_DOUBT = 0.02
+"""A shortfall that chance explains less often than this keeps a step from passing."""
 MAX_SHORTFALL = 0.05
 """The fraction by which the new side's responses may fall short of what its weight predicts, because requests are still in progress."""
 
@@ -157,8 +159,8 @@ def is_below_share(new: int, old: int, share: float) -> bool:
     return 0 < share < 1 and new < (1 - MAX_SHORTFALL) * old * share / (1 - share)
 
 
-def is_significantly_below_share(new: int, old: int, share: float) -> bool:
-    return is_below_share(new, old, share) and binomial_tail(old, new + old, 1 - share) < SHORTFALL_SIGNIFICANCE
+def is_significantly_below_share(new: int, old: int, share: float, significance: float = SHORTFALL_SIGNIFICANCE) -> bool:
+    return is_below_share(new, old, share) and binomial_tail(old, new + old, 1 - share) < significance
 
 
 def regression(counts: Comparison, margins: Margins) -> str:

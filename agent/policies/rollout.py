@@ -11,6 +11,8 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 
 from agent.policies.canary import (
+    SHORTFALL_DOUBT,
+    SHORTFALL_SIGNIFICANCE,
     Comparison,
     Margins,
     is_below_share,
@@ -186,13 +188,13 @@ def _failure(rules: StepRules, view: StepView) -> str:
     for counts, period_text in ((view.counts, ""), (view.recent, f" in the last {RECENT_S:.0f} s")):
         if counts is not None and rules.margins is not None and (symptom := regression(counts, rules.margins)):
             return f"{rules.new} has more {symptom} than {rules.old}{period_text}"
-    if (shortfall := _shortfall(rules, view)) is not None:
+    if (shortfall := _shortfall(rules, view, SHORTFALL_SIGNIFICANCE)) is not None:
         total = shortfall.new.by_weight + shortfall.old.by_weight
         return f"{rules.new} completed only {shortfall.new.by_weight:,} of {total:,} responses, so some of its responses break off or hang"
     return _unconfirmed(view) if view.unconfirmed_s >= UNCONFIRMED_TIMEOUT_S else ""
 
 
-def _shortfall(rules: StepRules, view: StepView) -> Comparison | None:
+def _shortfall(rules: StepRules, view: StepView, significance: float) -> Comparison | None:
     """Return the request counts if the new side completes significantly fewer requests than its weight predicts, or else None.
 
     Long requests that began before the step end on the old side, so a shortfall only at the start of a step means nothing.
@@ -202,7 +204,9 @@ def _shortfall(rules: StepRules, view: StepView) -> Comparison | None:
     if recent is not None and recent.old.by_weight and not is_below_share(recent.new.by_weight, recent.old.by_weight, share):
         return None
     for counts, after_s in ((view.counts, rules.hold_s), (recent, 2 * RECENT_S)):
-        if counts and view.held_s >= after_s and is_significantly_below_share(counts.new.by_weight, counts.old.by_weight, share):
+        if counts is None or view.held_s < after_s:
+            continue
+        if is_significantly_below_share(counts.new.by_weight, counts.old.by_weight, share, significance):
             return counts
     return None
 
@@ -232,6 +236,8 @@ def _reason_for_doubt(rules: StepRules, view: StepView, counts: Comparison, marg
         return f"most requests to {rules.new} fail"
     if suggests_more_client_errors(counts, margins):
         return f"{rules.new} may have more client errors (4xx) than {rules.old}"
+    if _shortfall(rules, view, SHORTFALL_DOUBT) is not None:
+        return f"{rules.new} completes fewer responses than its weight predicts, so some of them may break off or hang"
     return _pause(rules, view)
 
 

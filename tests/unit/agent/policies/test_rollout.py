@@ -52,6 +52,8 @@ UNCONFIRMED = {"edge2": "no report from its agent"}
         ({}, {"counts": TOO_FEW_REQUESTS, "recent": TOO_FEW_REQUESTS, "held_s": 120}, Outcome.ROLL_BACK),
         ({}, {"counts": TOO_FEW_REQUESTS, "held_s": 30}, Outcome.WAIT),  # long polls have not returned yet
         ({}, {"counts": TOO_FEW_REQUESTS, "recent": BALANCED}, Outcome.PASS),
+        ({"percent": 50}, {"counts": Comparison(Counts(272, by_weight=272), Counts(341, by_weight=341))}, Outcome.WAIT),  # a fifth hangs
+        ({"percent": 50}, {"counts": Comparison(Counts(310, by_weight=310), Counts(341, by_weight=341))}, Outcome.PASS),
         ({}, {"counts": Comparison(Counts(660), Counts(3000))}, Outcome.PASS),  # sticky clients
         ({}, {"counts": None, "blind_s": 29}, Outcome.WAIT),
         ({}, {"counts": None, "blind_s": 30}, Outcome.UNDECIDED),

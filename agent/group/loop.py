@@ -260,6 +260,8 @@ class GroupLoop:
         self._last_decision_inputs = self._local_decision_inputs()
         self.view = view
         self.decision = decision
+        if decision.sync_wait is not None and self._runtime_state.sync_wait is None:
+            self._publish_soon()  # no other node can see this outage, and it may end before the next routine heartbeat
         self._runtime_state.sync_wait = decision.sync_wait
         self._runtime_state.outdated_data = decision.context.outdated_data
         reported = decision.context.diverged, handover.successor_to_announce(decision.context)

@@ -670,6 +670,9 @@ class GroupLoop:
     async def _publish_loop(self) -> None:
         """Write this node's heartbeat after each routine renewal and each important change, and otherwise about once per renewal period."""
         warning = RepeatedWarning("heartbeat.failed", self._runtime_state.group.name, self._clock)
+        renew_s = self._runtime_state.group.renew_s
+        first_read = Polling(MAX_HEARTBEAT_DELAY_PERIODS * renew_s, DEBOUNCE_S)
+        await first_read.until(lambda: self._runtime_state.reading is not None)  # the previous process's heartbeat may record an outage
         while True:
             await wait_for_event(self._publish_now, (1 + HEARTBEAT_WINDOW_PERIODS) * self._runtime_state.group.renew_s)
             await self._yield_to_handover()

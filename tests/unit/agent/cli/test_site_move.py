@@ -52,7 +52,10 @@ class WestAgent(FakeAgent):
     def group(self, name: str) -> GroupStatus | None:
         sample = self.document.groups[0]
         leader = self.leaders[name]
-        members = tuple(replace(m, state=ServiceState.PRIMARY if m.name == leader else ServiceState.STANDBY) for m in sample.members)
+        members = tuple(
+            replace(m, state=ServiceState.PRIMARY if m.name == leader else ServiceState.STANDBY, receiving=m.name != leader)
+            for m in sample.members
+        )
         writes = WritesStatus(taken=bool(leader), node=leader, for_s=1.0)
         return replace(sample, name=name, leader=leader, members=members, writes=writes, sync_set=(), is_strict=name == self.strict_group)
 
@@ -60,8 +63,8 @@ class WestAgent(FakeAgent):
         self.leaders[group] = node
         return await super().submit(kind, group, node, who, why)
 
-    def plan(self, group: str, request: OrderRequest, *_: str) -> OrderPlan:
-        return replace(self.plans.get(group, PLAN), request=replace(request, node="pg2"))
+    def plan(self, group: str, request: OrderRequest, site: str = "") -> OrderPlan:
+        return replace(self.plans.get(group, PLAN), request=replace(request, node=request.node or ("pg1" if site == "east" else "pg2")))
 
     async def submit_order(self, group: str, request: OrderRequest, *_: str, **__: bool) -> Order:
         if group == self.refused_group:
@@ -70,8 +73,8 @@ class WestAgent(FakeAgent):
         self.leaders[group] = request.node
         return Order(request, 3, identity="o1")
 
-    async def order(self, _: str, identity: str) -> Order | None:
-        return Order(OrderRequest(OrderKind.RECOVER, "pg2"), 3, identity=identity, outcome=IntentOutcome.DONE)
+    async def order(self, group: str, identity: str) -> Order | None:
+        return Order(OrderRequest(OrderKind.RECOVER, self.leaders[group] or "pg2"), 3, identity=identity, outcome=IntentOutcome.DONE)
 
 
 @pytest.fixture
@@ -141,7 +144,7 @@ def test_data_loss_in_one_group_is_confirmed_by_typing_the_site_name(
     if typed is not None:
         monkeypatch.setattr(sys, "stdin", Terminal(typed))
     assert run_json(quorate, configure(), *RECOVER, *options)[:2] == (int(outcome == "refused"), {"one": outcome, "two": outcome})
-    assert west.orders == ({"one": ("pg1", "pg3"), "two": ("pg1", "pg3")} if outcome == "done" else {})
+    assert west.orders == ({"one": ("east",), "two": ("east",)} if outcome == "done" else {})
 
 
 @pytest.mark.parametrize(("args", "plan"), [((*RECOVER, *CONFIRM_FLAGS), refused_plan("no")), (SWITCHOVER, LOSSY_PLAN)])
@@ -182,10 +185,12 @@ def test_refusal_suggests_the_equivalent_command_with_the_site_option(quorate: R
         assert (command_result.code, command_result.err.split("`")[1::2], west.intents) == (1, [f"quorate {' '.join(command)}"], {})
 
 
-def test_a_command_that_failed_for_one_group_can_be_repeated(quorate: Run, configure: Configure, west: WestAgent) -> None:
+def test_a_move_that_one_group_refuses_is_undone_and_can_be_repeated(quorate: Run, configure: Configure, west: WestAgent) -> None:
     west.refused_group = "two"
-    assert run_json(quorate, configure(), *SWITCHOVER)[:2] == (1, {"one": "done", "two": "refused"})
+    assert run_json(quorate, configure(), *SWITCHOVER)[:2] == (1, {"one": "refused", "two": "refused"})
+    assert west.leaders == {"one": "pg1", "two": "pg1"}
     west.refused_group = ""
+    west.leaders["one"] = "pg2"
     assert run_json(quorate, configure(), *SWITCHOVER)[:2] == (0, {"one": "skipped", "two": "done"})
 
 

@@ -20,7 +20,6 @@ TARGET_NODE = 0
 MAX_DOUBLINGS = 6
 RESEND_S = 180.0
 """A restarted Alertmanager has no alerts until Prometheus sends them again, which by default takes up to two minutes."""
-"""How a run without `confirm` ends. A restart can end an alert without repairing anything."""
 
 
 class Mode(StrEnum):
@@ -295,6 +294,7 @@ def _obstacle(case: RemediationInput) -> str:
 ROWS: tuple[Row, ...] = (
     Row(Verdict.OVER, lambda c: _is_first_step(c) and c.has_resolved, lambda _: "the alert has resolved"),
     Row(Verdict.HELPED, lambda c: c.has_resolved and c.has_recovered, lambda _: "the alert has resolved"),
+    # A restart can end an alert without repairing anything.
     Row(Verdict.HELPED, lambda c: c.has_resolved and not c.spec.confirm, lambda _: "the alert is gone, but no check confirms a repair"),
     Row(Verdict.WAIT, _is_settling, lambda _: "waiting for the last step to take effect"),
     Row(Verdict.HELPED, lambda c: not _is_first_step(c) and c.has_recovered, lambda c: f"{next(iter(c.spec.confirm))} is healthy again"),

@@ -34,14 +34,12 @@ class SilenceWatch:
         self._first: Activity | None = None
         self._baseline: Activity | None = None
         """The activity when the current silence began."""
-        self._has_answered = False
 
     def observe(self, activity: Activity) -> Silence:
         first = self._first = self._first or activity
         last = self._baseline or first
         if activity.responses > last.responses:
             last = activity
-            self._has_answered = True
         last = self._baseline = replace(  # a proxy may report for the first time after the silence has begun
             last,
             open_requests=activity.open_requests if last.open_requests is None else last.open_requests,
@@ -52,7 +50,7 @@ class SilenceWatch:
         return Silence(
             duration_s=activity.held_s - last.held_s,
             expected_per_s=max(self._rate_per_s, own_rate_per_s if last.responses - first.responses >= MIN_REQUESTS else 0.0),
-            has_answered=self._has_answered,
+            has_answered=last.responses > first.responses,
             waiting=max(by_weight, _increase(last.open_requests, activity.open_requests)),
             new_connections=_increase(last.client_connections, activity.client_connections),
             is_idle=0 in (activity.open_requests, activity.client_connections),

@@ -28,8 +28,6 @@ if TYPE_CHECKING:
 
 INCONCLUSIVE_PERIODS = 2.5
 """An unknown state is not passed to the listener until the next probe has ended. If that fails, the outage includes this time."""
-MAX_UNSAVED_WRITES = 3
-"""How often a leader may have written its lease after the saved mark: a renewal, a change of the sync set, and the adoption."""
 
 
 class GroupWatch:
@@ -185,16 +183,15 @@ def _outage_start_before_restart(
 ) -> Instant | None:
     """Return the start of an outage that the previous agent process saw or, if it saw none, a time before its next renewal was due.
 
-    Return None if the lease has advanced since then by more than that process may have failed to save. If clients are served, only a short
-    restart counts, because the outage may have ended at any time during it.
+    Return None if the lease has been written more than once since then, not counting this node's takeover. If clients are served, only a
+    short restart counts, because the outage may have ended at any time during it.
     """
     record = view.lease.record
     if record is None:
         return None
-    is_holder = record.holder == view.node
-    has_just_taken = is_holder and record.epoch == last_seen.mark.epoch + 1
-    unseen_writes = record.sequence - (0 if has_just_taken else last_seen.mark.sequence)
-    if not (has_just_taken or record.epoch == last_seen.mark.epoch) or unseen_writes > (MAX_UNSAVED_WRITES if is_holder else 1):
+    has_just_taken = record.holder == view.node and record.epoch == last_seen.mark.epoch + 1
+    unseen_writes = record.sequence - (1 if has_just_taken else last_seen.mark.sequence)
+    if not (has_just_taken or record.epoch == last_seen.mark.epoch) or unseen_writes > 1:
         return None
     inherited_wall_s = view.inherited_outage_wall_s
     if observation.accepts_writes and (inherited_wall_s is None or wall_s - last_seen.wall_s > view.group.terms.ttl_s):

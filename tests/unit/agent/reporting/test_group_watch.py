@@ -41,7 +41,7 @@ def test_leader_change_time_is_set_only_when_a_different_node_takes_over() -> No
     [
         (HighWaterMark(3, 7), ServiceState.DOWN, 239.5),
         (HighWaterMark(3, 6), ServiceState.DOWN, 239.5),
-        (HighWaterMark(3, 3), ServiceState.DOWN, 0.0),
+        (HighWaterMark(3, 5), ServiceState.DOWN, 0.0),
         (HighWaterMark(2, 7), ServiceState.DOWN, 0.0),
         (HighWaterMark(3, 7), ServiceState.PRIMARY, 0.0),
     ],
@@ -66,7 +66,7 @@ def test_restarted_agent_counts_downtime_from_the_last_renewal_that_it_saw(
 
 @pytest.mark.parametrize(
     ("mark", "sequence", "downtime_s"),
-    [(HighWaterMark(2, 50), 1, 2.0), (HighWaterMark(1, 50), 1, None), (HighWaterMark(3, 5), 7, 1.5), (HighWaterMark(3, 3), 7, None)],
+    [(HighWaterMark(2, 50), 2, 2.0), (HighWaterMark(2, 50), 3, None), (HighWaterMark(1, 50), 1, None), (HighWaterMark(3, 6), 7, 1.5)],
 )
 def test_leader_whose_agent_died_just_after_it_wrote_the_lease_counts_from_the_saved_mark(mark, sequence, downtime_s) -> None:
     view = replace(leading_view(), service=ServiceView(ServiceState.STANDBY, polled_at=NOW))

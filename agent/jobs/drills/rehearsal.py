@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from actions.base import ActionError
 from agent.configuration.routing import applies_in
 from agent.configuration.section import Section
 from agent.configuration.site_expectations import max_site_lag_s
-from agent.decision.findings import FindingState
+from agent.decision.findings import Finding, FindingState
 from agent.decision.sites import view_for_display
 from agent.engines.backup_sites import repository_sites
 from agent.jobs.contract import JobContext, JobFailed, JobKind, JobRefused, JobUndecided, Plan
@@ -29,6 +30,7 @@ SETTLE_TIMEOUT_S = 15.0
 MAX_REPLAY_WAIT_S = 120.0
 STEP_TIMEOUT_S = 900.0
 ROUTE_TESTS = frozenset({"routing_access", "vip_capabilities", "vip_link", "vip_listener", "vip_track_file"})
+RESULT_WORDS = {True: "ok", False: "FAILED", None: "unknown"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,12 +39,13 @@ class Proof:
 
     site: str
     name: str
-    has_passed: bool
+    has_passed: bool | None
+    """None if nothing could be tested."""
     sentence: str
 
     @property
     def line(self) -> str:
-        return f"{self.site}: {self.name:<11}{'ok' if self.has_passed else 'FAILED':<8}{self.sentence}"
+        return f"{self.site}: {self.name:<11}{RESULT_WORDS[self.has_passed]:<8}{self.sentence}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,6 +56,15 @@ class Results:
     rpo_objective_s: float
     rpo_s: float | None = None
     proofs: tuple[Proof, ...] = ()
+
+
+def routes_result(node: str, results: Sequence[Finding]) -> tuple[bool | None, str]:
+    """Summarise a member's tests of its routes. One that can never run is only named, provided that another has passed."""
+    if failure := next((result for result in results if result.state == FindingState.FAILED), None):
+        return False, failure.line
+    passed = sum(result.state == FindingState.PASSED for result in results)
+    sentence = "; ".join((f"{pluralise(passed, 'test')} of {node}'s access passed", *filter(None, (result.note for result in results))))
+    return (True if passed and not any(result.is_pending for result in results) else None), sentence
 
 
 class Parameters(Section):
@@ -103,8 +115,9 @@ class Rehearsal(JobKind[Parameters, Results]):
         sites = " and ".join(dict.fromkeys(proof.site for proof in proofs))
         untested = "not tested: the promotion itself, and whether clients follow it (quorate drill --site)"
         context.conclude(f"site {sites} could take over", (*(proof.line for proof in proofs), untested))
-        if failures := [f"site {proof.site}, {proof.name}: {proof.sentence}" for proof in proofs if not proof.has_passed]:
-            raise JobFailed("; ".join(failures))
+        for result, error in ((False, JobFailed), (None, JobUndecided)):
+            if reasons := [f"site {proof.site}, {proof.name}: {proof.sentence}" for proof in proofs if proof.has_passed is result]:
+                raise error("; ".join(reasons))
 
     # ------------------------------------------------------------------ the tests, each with whether it has passed
 
@@ -116,7 +129,7 @@ class Rehearsal(JobKind[Parameters, Results]):
                 return True, f"{plan.node} could be promoted"
         return False, plan.refusal
 
-    async def _test_routes(self, context: JobContext[Results]) -> tuple[bool, str]:
+    async def _test_routes(self, context: JobContext[Results]) -> tuple[bool | None, str]:
         del context
         entries = self.host.configuration.groups[self.subject].follows_leader
         routes = [options for entry in entries for _, options in entry if options is not None]
@@ -124,15 +137,12 @@ class Rehearsal(JobKind[Parameters, Results]):
             return True, "the group has none"
         if not any(applies_in(self._site_of(self.host.node), options) for options in routes):
             return False, "every entry of follows_leader is for another site, so no client would be sent here"
-        results = [
-            result for result in self.host.status().preconditions if result.name in ROUTE_TESTS and result.group in ("", self.subject)
-        ]
-        if failure := next((result for result in results if result.state == FindingState.FAILED), None):
-            return False, failure.line
-        passed = sum(result.state == FindingState.PASSED for result in results)
-        return True, "; ".join(
-            (f"{pluralise(passed, 'test')} of {self.host.node}'s access passed", *filter(None, (result.note for result in results)))
-        )
+        async for _ in Polling(SETTLE_TIMEOUT_S, 1.0):
+            findings = self.host.status().preconditions
+            results = [result for result in findings if result.name in ROUTE_TESTS and result.group in ("", self.subject)]
+            if not any(result.is_pending for result in results):
+                break
+        return routes_result(self.host.node, results)
 
     async def _test_lag(self, context: JobContext[Results]) -> tuple[bool, str]:
         """Measure how long this member needs to apply everything that the primary has now."""

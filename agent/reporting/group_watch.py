@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from agent.decision.election.quorum import is_fresh
+from agent.decision.election.quorum import FRESH_PERIODS, is_fresh
 from agent.decision.high_water_mark import TimedMark
 from agent.decision.lease import LeaseRecord, LeaseState
 from agent.decision.replication.durability import SyncWait
@@ -69,7 +69,9 @@ class GroupWatch:
         if (sites := self.sites_of(view)) is not None:
             sites.observe(view, now)
             unknown_since = sites.track_wait(view, now) or unknown_since  # the other site may have served clients since then
-            if not observation.accepts_writes and sites.lost_s(view, now) is not None:  # a failed link looks the same
+            if not observation.accepts_writes and (lost_s := sites.lost_s(view, now)) is not None:  # a failed link looks the same
+                if self.service is not None and self.service.accepts_writes is False:  # so it did before the site counted as lost
+                    unknown_since = now.after(-lost_s - FRESH_PERIODS * view.group.renew_s)
                 observation = WriteObservation(observation.node, now, f"site {view.group.active_site} is unreachable", accepts_writes=None)
         last_write_at = None
         if self._last_seen is not None and record is not None and observation.accepts_writes is not None:

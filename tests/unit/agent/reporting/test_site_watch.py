@@ -19,6 +19,7 @@ from agent.reporting.group_status import build_group_status
 from agent.reporting.group_watch import GroupWatch
 from agent.reporting.metrics import Metrics
 from agent.reporting.status import Level, SiteStatus
+from agent.toolkit.instant import observer_elapsed_s
 from tests.polling import WAIT_LIMIT_S
 from tests.snapshots.outputs import document_of, healthy, in_two_sites, status_of, with_member, without_active_site
 from tests.unit.agent.monitoring.availability.generated import SettableClock
@@ -142,3 +143,25 @@ async def test_wait_for_the_other_site_is_downtime_unless_the_group_has_moved(tm
     (group,) = combine(query, {"pg1": await history.part(query)}, history.definitions).subjects
     await history.close()
     assert (group.down_s, group.unobserved_s) == expected_s
+
+
+async def test_time_until_the_active_site_counts_as_lost_is_not_downtime(tmp_path: Path) -> None:
+    clock = SettableClock(WALL_S)
+    history = AvailabilityHistory("pg3", tmp_path, clock, tuple)
+    history.reconfigure(parse(ONE_GROUP, "test", {}), (), ("pg-main",))
+    watch = GroupWatch()
+    watch.on_writes = partial(history.record_writes, "pg-main")
+    start_ms = history.wall_ms()
+    view = without_active_site(0.0)
+    shift_s = observer_elapsed_s(clock.now(), NOW)
+    seen = []
+    for second in range(60):
+        clock.elapsed_s = shift_s + second
+        now = clock.now()
+        west = replace(view.standby_site, coordination=replace(view.standby_site.coordination, last_read_at=now))
+        probe = Observation("pg1", 3, writable=second == 0, since=NOW.after(min(second, 1)), probed_at=now, sentence="")
+        seen.append(watch.observe(replace(view, standby_site=west, observation=probe), None, now, clock.wall_s()).accepts_writes)
+    query = UptimeQuery("", start_ms + round(1000 * shift_s), history.wall_ms(), history.wall_ms())
+    (group,) = combine(query, {"pg3": await history.part(query)}, history.definitions).subjects
+    await history.close()
+    assert (list(dict.fromkeys(seen)), group.down_s) == ([True, False, None], 0)

@@ -213,7 +213,7 @@ def recorded_outages(entries: Sequence[HistoryEntry]) -> list[RecordedOutage]:
         if entry.reason is HistoryReason.PAUSED
     ]
     outages: list[RecordedOutage] = []
-    with_downtime = (entry for entry in entries if entry.duration_s > 0 and entry.reason is not HistoryReason.FORMED)
+    with_downtime = (entry for entry in entries if entry.duration_s + entry.served_s > 0 and entry.reason is not HistoryReason.FORMED)
     for entry in sorted(with_downtime, key=lambda entry: entry.started_wall_s):
         if outages and entry.started_wall_s < outages[-1].ended_wall_s:
             outages[-1] = replace(outages[-1], ended_wall_s=max(outages[-1].ended_wall_s, entry.ended_wall_s))

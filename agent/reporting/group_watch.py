@@ -67,12 +67,8 @@ class GroupWatch:
             at = observation.at.earlier(self._stall.began) if observation.accepts_writes else observation.at
             observation = replace(observation, at=at, stopped_at=None)
         if (sites := self.sites_of(view)) is not None:
-            sites.observe(view, now)
-            unknown_since = sites.track_wait(view, now) or unknown_since  # the other site may have served clients since then
-            if not observation.accepts_writes and (lost_s := sites.lost_s(view, now)) is not None:  # a failed link looks the same
-                if self.service is not None and self.service.accepts_writes is False:  # so it did before the site counted as lost
-                    unknown_since = now.after(-lost_s - FRESH_PERIODS * view.group.renew_s)
-                observation = WriteObservation(observation.node, now, f"site {view.group.active_site} is unreachable", accepts_writes=None)
+            observation, withdrawn_since = self._with_sites(sites, observation, view, now)
+            unknown_since = withdrawn_since or unknown_since
         last_write_at = None
         if self._last_seen is not None and record is not None and observation.accepts_writes is not None:
             last_write_at = _outage_start_before_restart(self._last_seen, view, observation, now, wall_s)
@@ -99,6 +95,18 @@ class GroupWatch:
             is_paused = record is not None and record.paused
             self.on_writes(known, view.group.renew_s, is_paused=is_paused, unknown_since=unknown_since, down_since=down_since)
         return self.writes
+
+    def _with_sites(
+        self, sites: SiteWatch, observation: WriteObservation, view: View, now: Instant
+    ) -> tuple[WriteObservation, Instant | None]:
+        """Take a lost site for a doubt, because a failed link looks the same. Also return since when earlier results are in doubt."""
+        sites.observe(view, now)
+        unknown_since = sites.track_wait(view, now)  # the other site may have served clients since then
+        if observation.accepts_writes or (lost_s := sites.lost_s(view, now)) is None:
+            return observation, unknown_since
+        if self.service is not None and self.service.accepts_writes is False:
+            unknown_since = now.after(-lost_s - FRESH_PERIODS * view.group.renew_s)
+        return WriteObservation(observation.node, now, f"site {view.group.active_site} is unreachable", accepts_writes=None), unknown_since
 
     def _without_lease(self, observation: WriteObservation, view: View, now: Instant) -> WriteObservation:
         """Take a lasting doubt for an outage if this node cannot read the lease of a group that has had one, as after a boot.

@@ -23,6 +23,7 @@ def with_recorded_outages(spans: Sequence[Span], outages: Iterable[RecordedOutag
     for outage in outages:
         parts = [clip(part, start_ms, end_ms) for part in _spans_of(outage) if part.start_ms < end_ms and part.end_ms > start_ms]
         if not parts:
+            result = _without_served_time(result, outage) if outage.served_s else result
             continue
         from_ms = parts[0].start_ms
         until_ms = parts[-1].end_ms
@@ -50,6 +51,16 @@ def _spans_of(outage: RecordedOutage) -> Iterator[Span]:
         yield span_of(State.MAINTENANCE, start_ms, resumed_ms, RECORDED, outage.sentence)
     if end_ms > resumed_ms:
         yield span_of(State.UNHEALTHY, resumed_ms, end_ms, RECORDED, outage.sentence)
+
+
+def _without_served_time(spans: Iterable[Span], outage: RecordedOutage) -> list[Span]:
+    """Correct what the nodes saw before an outage that has no part in the period, as when the previous leader served until its end."""
+    until_ms = round(1000 * outage.started_wall_s)
+    served_ms = round(1000 * outage.served_s)
+    return [
+        _as_served(span, MAX_DIFFERENCE_MS + served_ms) if max(span.start_ms, until_ms - served_ms) < min(span.end_ms, until_ms) else span
+        for span in spans
+    ]
 
 
 def _as_served(remnant: Span, limit_ms: int) -> Span:

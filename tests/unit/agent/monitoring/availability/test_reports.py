@@ -156,6 +156,7 @@ def test_text_in_csv_stays_text(message: str, cell: str) -> None:
     [
         pytest.param("HH-----uHH", RecordedOutage(2, 8, "power cut"), "hhuuuuuuhh", [(2, 6, 0)], id="no agent was running"),
         pytest.param("hhuuuuuHHH", RecordedOutage(5, 7, "partition", 0, 3), "hhhhhuuhhh", [(5, 2, 0)], id="the old leader still served"),
+        pytest.param("hh--uuuHHH", RecordedOutage(7, 7, "recovery", 0, 5), "hh--hhhhhh", [], id="the old primary served throughout"),
         pytest.param("hhuuuuuHHH", RecordedOutage(5, 7, "restart"), "hhuuuuuhhh", [(2, 5, 0)], id="the leader missed its beginning"),
         pytest.param("hhuuuuuuuu", RecordedOutage(2, 4, "no VIP"), "hhuuuuuuuu", [(2, 8, 0)], id="it has not ended"),
         pytest.param("Hmmmmm-HHH", RecordedOutage(3, 7, "down", 6), "hmmmmmuhhh", [(6, 1, 0), (3, 0, 3)], id="it began in a pause"),
@@ -165,5 +166,7 @@ def test_text_in_csv_stays_text(message: str, cell: str) -> None:
 def test_outages_of_a_group_are_those_of_its_history(observed: str, recorded: RecordedOutage, expected: str, listed: list) -> None:
     parts = {"n0": NodePart("", groups={"main": spans_of(observed, "n0")})}
     report = combine(UptimeQuery("", 0, 10_000, 10_000, outages=10, bars=10), parts, {}, {"main": [recorded]})
-    assert [(group.bars, group.down_s, group.outages) for group in report.subjects] == [(expected, expected.count("u"), 1)]
+    assert [(group.bars, group.down_s, group.outages) for group in report.subjects] == [
+        (expected, expected.count("u"), int("u" in expected))
+    ]
     assert [(outage.start_wall_s, outage.down_s, outage.maintenance_s) for outage in report.outages] == listed

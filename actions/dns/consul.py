@@ -14,14 +14,16 @@ from typing import Any, ClassVar, Literal
 from pydantic import BaseModel
 
 from actions.base import ActionError, Guard
-from actions.dns.http_api import HttpApi
+from actions.consul_client import UNUSED_INDEX, ConsulRoutingClient
+from actions.dns.http_api import REQUEST_TIMEOUT_S
 from actions.dns.name_servers import NameServers, served_state
 from actions.dns.options import DnsOptions, Server
 from actions.dns.records import RecordKey, Records
 from actions.dns.zone import DnsName, leader_addresses
 from actions.endpoint import EndpointState, Leader, Superseded
-from actions.proxies.consul_client import UNUSED_INDEX, current_token_header
+from actions.proxies.common import CasConflict
 from actions.proxies.options import ConsulAccess
+from agent.toolkit.clients.consul_api import Operation
 from agent.toolkit.text import clean
 
 NODE = "quorate"
@@ -32,8 +34,7 @@ TAG = "quorate"
 EPOCH_KEY = "quorate-epoch"
 LEADER_KEY = "quorate-node"
 """The keys in the service's metadata."""
-CONFLICT = 409
-SET_NODE = {"Node": {"Verb": "set", "Node": {"Node": NODE, "Address": NODE_ADDRESS, "Meta": {"external-node": "true"}}}}
+SET_NODE: Operation = {"Node": {"Verb": "set", "Node": {"Node": NODE, "Address": NODE_ADDRESS, "Meta": {"external-node": "true"}}}}
 
 
 class ConsulOptions(DnsOptions, ConsulAccess):
@@ -80,7 +81,7 @@ class ConsulName(DnsName[ConsulOptions]):
 
     def __init__(self, options: ConsulOptions) -> None:
         super().__init__(options)
-        self._api = HttpApi("Consul", options.url, lambda: current_token_header(options, "CONSUL_HTTP_TOKEN"), options.client_tls)
+        self._client = ConsulRoutingClient(options, REQUEST_TIMEOUT_S, variable="CONSUL_HTTP_TOKEN", accepts_filtered=True)
         self._name_servers = NameServers("consul", options.name_servers)
 
     @property
@@ -90,7 +91,7 @@ class ConsulName(DnsName[ConsulOptions]):
     async def read_state(self, leader: Leader) -> EndpointState:
         epochs: list[int] = []
         problem = ""
-        queries = await self._read_queries()
+        queries = await self._client.queries()
         for name in self._options.names:
             current = await self._read_instances(name)
             epochs += [instance.epoch for instance in current if instance.epoch is not None]
@@ -115,7 +116,7 @@ class ConsulName(DnsName[ConsulOptions]):
 
     async def preview(self, members: Sequence[Leader]) -> list[str]:
         changes = []
-        queries = await self._read_queries()
+        queries = await self._client.queries()
         for name in self._options.names:
             if not await self._read_instances(name):
                 addresses = ", ".join(instance.address for instance in self._desired_instances(name, members[0]))
@@ -130,34 +131,22 @@ class ConsulName(DnsName[ConsulOptions]):
         operations = [operation for name, instances in current.items() for operation in self._service_operations(name, instances, leader)]
         if operations:
             guard.permit()
-            response = await self._api.request("PUT", "/v1/txn", [SET_NODE, *operations])
-            if response.status == CONFLICT:
+            try:
+                await self._client.write([SET_NODE, *operations])
+            except CasConflict:
                 _check_epoch(self.name, leader, {name: await self._read_instances(name) for name in current})
-                raise ActionError(f"cannot update {self.name}: another client changed it concurrently, or the token lacks write permission")
-            if not isinstance(response.body, dict) or response.body.get("Errors"):
-                raise ActionError(f"Consul rejected the update with HTTP {response.status}")
+                raise ActionError(f"cannot update {self.name}: another client changed it concurrently") from None
         await self._reconcile_queries(guard)
 
     async def verify_access(self, candidate: Leader) -> None:
-        """Send a transaction that cannot commit. Consul checks all permissions before it compares an index."""
         names = self._options.names
         operations = [_operation("cas", name, self._desired_instances(name, candidate)[0], UNUSED_INDEX) for name in names]
-        response = await self._api.request("PUT", "/v1/txn", [SET_NODE, *operations])
-        if response.status != CONFLICT:
-            raise ActionError(f"Consul returned HTTP {response.status}")
-        if "Permission denied" in str(response.body):
-            raise ActionError(f"the token may not write the node {NODE} and the service {', '.join(names)} in Consul")
-
-    async def close(self) -> None:
-        await self._api.close()
+        await self._client.verify_write([SET_NODE, *operations])
 
     # ------------------------------------------------------------------ the service
 
     async def _read_instances(self, name: str) -> tuple[ServiceInstance, ...]:
-        response = await self._api.request_json("GET", f"/v1/catalog/service/{name}", query={"consistent": ""})
-        if not isinstance(response, list):
-            raise ActionError("Consul sent an invalid response")
-        return tuple(_parse_instance(entry) for entry in response if entry["Node"] == NODE)
+        return tuple(_parse_instance(entry) for entry in await self._client.instances(name) if entry["Node"] == NODE)
 
     async def _other_instances(self, leader: Leader) -> str:
         """Describe the addresses besides the leader's that NAME.service.consul returns. It omits instances with a critical check."""
@@ -165,7 +154,7 @@ class ConsulName(DnsName[ConsulOptions]):
             expected = {instance.address for instance in self._desired_instances(name, leader)}
             others = [
                 f"{address} (node {entry['Node']['Node']})"
-                for entry in await self._api.request_json("GET", f"/v1/health/service/{name}") or ()
+                for entry in await self._client.health(name)
                 if entry["Node"]["Node"] != NODE
                 and (address := entry["Service"]["Address"] or entry["Node"]["Address"]) not in expected
                 and all(check["Status"] != "critical" for check in entry["Checks"] or ())
@@ -181,7 +170,7 @@ class ConsulName(DnsName[ConsulOptions]):
             for number, address in enumerate(addresses)
         )
 
-    def _service_operations(self, name: str, current: tuple[ServiceInstance, ...], leader: Leader) -> list[dict[str, object]]:
+    def _service_operations(self, name: str, current: tuple[ServiceInstance, ...], leader: Leader) -> list[Operation]:
         """Return the transaction operations that reconcile the instances of one name; empty if they are already correct."""
         desired = self._desired_instances(name, leader)
         if _comparable(current) == _comparable(desired):
@@ -193,10 +182,6 @@ class ConsulName(DnsName[ConsulOptions]):
 
     # ------------------------------------------------------------------ the prepared query
 
-    async def _read_queries(self) -> dict[str, dict[str, Any]]:
-        response = await self._api.request_json("GET", "/v1/query")
-        return {query["Name"]: query for query in response or () if query.get("Name")}
-
     def _desired_query(self, name: str) -> dict[str, Any]:
         return {"Name": name, "Service": {"Service": name, "Tags": [TAG], "OnlyPassing": True}, "DNS": {"TTL": f"{self._options.ttl}s"}}
 
@@ -207,13 +192,12 @@ class ConsulName(DnsName[ConsulOptions]):
         return all(current["Service"].get(key) == value for key, value in desired["Service"].items())
 
     async def _reconcile_queries(self, guard: Guard) -> None:
-        queries = await self._read_queries()
+        queries = await self._client.queries()
         for name in self._options.names:
             existing = queries.get(name)
             if not self._is_query_correct(existing, name):
                 guard.permit()
-                method_and_path = ("POST", "/v1/query") if existing is None else ("PUT", f"/v1/query/{existing['ID']}")
-                await self._api.request_json(*method_and_path, self._desired_query(name))
+                await self._client.save_query(None if existing is None else existing["ID"], self._desired_query(name))
 
 
 def _comparable(instances: tuple[ServiceInstance, ...]) -> set[tuple[str, str, int, int | None, str]]:
@@ -229,7 +213,7 @@ def _parse_instance(entry: Mapping[str, Any]) -> ServiceInstance:
     )
 
 
-def _operation(verb: str, name: str, instance: ServiceInstance, index: int) -> dict[str, object]:
+def _operation(verb: str, name: str, instance: ServiceInstance, index: int) -> Operation:
     service = {
         "ID": instance.service_id,
         "Service": name,

@@ -13,7 +13,6 @@ from urllib.parse import urlencode
 
 from actions.base import ActionError
 from actions.endpoint import RateLimited
-from actions.url_rotation import UrlRotation
 from agent.toolkit.clients.http_response import SUCCESS_STATUSES
 from agent.toolkit.text import as_suffix
 from agent.toolkit.threads import in_thread
@@ -42,9 +41,9 @@ class JsonResponse:
 class HttpApi:
     """The API at `url`. `headers` returns the current headers, including secrets; `name` identifies the API in messages."""
 
-    def __init__(self, name: str, url: str | tuple[str, ...], headers: Callable[[], Mapping[str, str]], tls: Tls) -> None:
+    def __init__(self, name: str, url: str, headers: Callable[[], Mapping[str, str]], tls: Tls) -> None:
         self.name = name
-        self._urls = UrlRotation(url)
+        self._url = url
         self._tls = tls
         self._headers = headers
         self._session: aiohttp.ClientSession | None = None
@@ -61,11 +60,8 @@ class HttpApi:
         target = f"{path}{'?' if query else ''}{urlencode(query or {})}"
         text = "" if body is None else json.dumps(body)
         session = self._session = self._session or open_session()
-        response = await self._urls.send(
-            lambda url: exchange_in_session(
-                session, self.name, Request(method, f"{url}{target}", text, tls=self._tls), headers, REQUEST_TIMEOUT_S
-            )
-        )
+        request = Request(method, f"{self._url}{target}", text, tls=self._tls)
+        response = await exchange_in_session(session, self.name, request, headers, REQUEST_TIMEOUT_S)
         status = response.status
         if status == TOO_MANY_REQUESTS:
             wait_s = response.retry_after_s(DEFAULT_RETRY_AFTER_S)

@@ -13,10 +13,11 @@ from typing import Annotated, Any, ClassVar, Final
 from pydantic import BaseModel, Field
 
 from actions.base import ActionError, Guard
+from actions.consul_client import UNUSED_INDEX, ConsulRoutingClient
 from actions.endpoint import EndpointState, Leader, LeaderEndpoint
 from actions.proxies.common import UpdateMark, check_epoch, port_of, retry_cas
-from actions.proxies.consul_client import UNUSED_INDEX, ConsulRoutingClient, Operation
 from actions.proxies.options import ConsulConfig, Port
+from agent.toolkit.clients.consul_api import Operation
 from agent.toolkit.hosts import with_port
 
 TAG: Final = "primary"
@@ -62,7 +63,7 @@ class ConsulServiceEndpoint(LeaderEndpoint[ConsulServiceOptions]):
     def __init__(self, options: ConsulServiceOptions) -> None:
         super().__init__(options)
         self._node = f"quorate-{options.name}"
-        self._client = ConsulRoutingClient(options)
+        self._client = ConsulRoutingClient(options, options.timeout)
 
     @property
     def name(self) -> str:
@@ -94,7 +95,7 @@ class ConsulServiceEndpoint(LeaderEndpoint[ConsulServiceOptions]):
 
     async def _read(self) -> tuple[ServiceInstance, tuple[str, ...]]:
         """Return quorate's instance, and the other nodes that have a service of the same name."""
-        entries = await self._client.read(f"catalog/service/{self._options.name}")
+        entries = await self._client.instances(self._options.name)
         instance = next((entry for entry in entries if entry["Node"] == self._node), None)
         other_nodes = tuple(sorted({str(entry["Node"]) for entry in entries} - {self._node}))
         return (ServiceInstance() if instance is None else _parse_instance(instance)), other_nodes

@@ -22,11 +22,12 @@ from typing import Annotated, ClassVar, Self
 from pydantic import AfterValidator, AliasChoices, AliasPath, BaseModel, Field, JsonValue, TypeAdapter, model_validator
 
 from actions.base import Guard
+from actions.consul_client import UNUSED_INDEX, ConsulRoutingClient
 from actions.endpoint import EndpointState, Leader, LeaderEndpoint
 from actions.proxies.common import MarkedFile, UpdateMark, check_epoch, port_of, read_all, retry_cas
-from actions.proxies.consul_client import UNUSED_INDEX, ConsulRoutingClient, Operation, kv_operation
 from actions.proxies.options import BaseUrl, ConsulConfig, EndpointOptions, KeyPrefix, Port
 from actions.proxies.traefik_api import Service, TraefikApi
+from agent.toolkit.clients.consul_api import Operation, kv_operation
 from agent.toolkit.hosts import with_port
 from agent.toolkit.option_types import AbsolutePath
 from agent.toolkit.security.tls_options import TlsOptions
@@ -152,7 +153,7 @@ class TraefikConsulEndpoint(LeaderEndpoint[TraefikConsulOptions]):
 
     def __init__(self, options: TraefikConsulOptions) -> None:
         super().__init__(options)
-        self._client = ConsulRoutingClient(options)
+        self._client = ConsulRoutingClient(options, options.timeout)
         section = _section(options.protocol)
         service = options.service
         self._prefix = f"{options.root}/{section}/services/{service}/"
@@ -175,7 +176,7 @@ class TraefikConsulEndpoint(LeaderEndpoint[TraefikConsulOptions]):
         await retry_cas(lambda: self._update_once(leader, guard), f"Consul key {self._epoch_key}")
 
     async def verify_access(self, candidate: Leader) -> None:
-        address = _server_address(self._options, candidate)
+        address = _server_address(self._options, candidate).encode()
         await self._client.verify_write([kv_operation("cas", key, address, UNUSED_INDEX) for key in (self._epoch_key, self._server_key())])
 
     async def _update_once(self, leader: Leader, guard: Guard) -> None:
@@ -184,7 +185,7 @@ class TraefikConsulEndpoint(LeaderEndpoint[TraefikConsulOptions]):
         operations = tuple(self._needed_operations(keys, leader))
         if operations or mark != UpdateMark.of(leader):
             guard.permit()
-            await self._client.write((kv_operation("cas", self._epoch_key, UpdateMark.of(leader).text, index), *operations))
+            await self._client.write((kv_operation("cas", self._epoch_key, UpdateMark.of(leader).text.encode(), index), *operations))
 
     async def _read(self) -> tuple[int, UpdateMark | None, Mapping[str, str]]:
         """Read Traefik's keys from Consul in one transaction.
@@ -204,7 +205,7 @@ class TraefikConsulEndpoint(LeaderEndpoint[TraefikConsulOptions]):
             if name != self._server_key() and self._is_extra_server_key(name):
                 yield kv_operation("delete", name)
         if keys.get(self._server_key()) != address:
-            yield kv_operation("set", self._server_key(), address)
+            yield kv_operation("set", self._server_key(), address.encode())
 
     def _key_parts(self, name: str) -> list[str]:
         """Return the key's path below the service, in lower case because Traefik ignores case."""

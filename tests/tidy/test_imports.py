@@ -218,7 +218,14 @@ def undeclared_imports(module: Module) -> Iterator[str]:
             yield f"{module.location(node)}: {top} is not in pyproject.toml's dependencies"
 
 
-IMPORT_NAMES = {"yaml": "pyyaml", "yarl": "aiohttp", "pydantic_core": "pydantic", "dns": "dnspython", "botocore": "boto3"}
+IMPORT_NAMES = {
+    "consul": "py_consul",
+    "yaml": "pyyaml",
+    "yarl": "aiohttp",
+    "pydantic_core": "pydantic",
+    "dns": "dnspython",
+    "botocore": "boto3",
+}
 """The packages of import names that differ from the package name. yarl and others are part of their parents' documented API."""
 
 

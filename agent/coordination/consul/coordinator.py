@@ -1,7 +1,7 @@
 """The coordinator for several hosts, on Consul's KV store and sessions. It survives the loss of a minority of the Consul servers.
 
 Consul runs the transactions of `lease.py` unchanged. This module maps each call of the contract to a request: `requests.py` defines the
-requests, `client.py` sends them and `sessions.py` manages sessions. It is imported only if Consul is configured. All reads are
+requests, `ConsulClient` sends them and `sessions.py` manages sessions. It is imported only if Consul is configured. All reads are
 `consistent`, so the responding server has just confirmed its leadership with a majority.
 
 Construction must never need Consul. An agent starts without it, and calls raise `CoordinationError` until it is available.
@@ -11,14 +11,11 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterator
-from dataclasses import replace
 from functools import partial
 from typing import TypeVar
 
 from agent.coordination.cluster.coordinator import DEFAULT_TIMEOUT_S, IDENTITY_KEY, Voter, stored_identity
-from agent.coordination.cluster.request import Request
 from agent.coordination.consul.access import Access, ConsulConfig
-from agent.coordination.consul.client import ConsulClient
 from agent.coordination.consul.requests import (
     cleanup_dead_servers,
     get_key,
@@ -34,6 +31,8 @@ from agent.coordination.consul.sessions import Sessions
 from agent.coordination.coordinator import Committed, Refused, Snapshot
 from agent.coordination.transaction_limits import validate_transaction
 from agent.decision.transaction import Transaction
+from agent.toolkit.clients.cluster_request import Request
+from agent.toolkit.clients.consul import ConsulClient
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.instant import remaining_s
@@ -56,7 +55,7 @@ class ConsulCoordinator:
         self._config = config
         self._clock = clock
         self._access = access
-        self._client = ConsulClient(config.urls, access, clock)
+        self._client = ConsulClient(config.urls, access.tls, access.token, clock)
         self._sessions = Sessions(self._client, clock.nonce(), f"{config.prefix}/")
         self._raft_multiplier: int | None = None
         self._cleans_up_dead_servers: bool | None = None
@@ -104,7 +103,7 @@ class ConsulCoordinator:
         return tuple(self._setting_warnings())
 
     async def is_readable_anonymously(self) -> bool:
-        anonymous = ConsulClient(self._config.urls, Access(replace(self._config, token=None, token_file=None)), self._clock)
+        anonymous = ConsulClient(self._config.urls, self._access.tls, lambda: None, self._clock)
         try:
             await anonymous.send(get_key(self._config.prefix, IDENTITY_KEY), DEFAULT_TIMEOUT_S)
         except CoordinationRefused:
@@ -124,7 +123,7 @@ class ConsulCoordinator:
 
     async def _send_separately(self, request: Request[T]) -> T:
         """Use a connection of its own, because a refusal would change the address that the lease uses."""
-        client = ConsulClient(self._client.addresses.in_order, self._access, self._clock)
+        client = ConsulClient(self._client.addresses.in_order, self._access.tls, self._access.token, self._clock)
         try:
             return await client.send(request, DEFAULT_TIMEOUT_S)
         finally:

@@ -15,7 +15,6 @@ from dataclasses import astuple
 
 import structlog
 
-from agent.coordination.consul.client import ConsulClient
 from agent.coordination.consul.requests import (
     SESSION_TTL_S,
     SessionInfo,
@@ -25,6 +24,7 @@ from agent.coordination.consul.requests import (
     renew_session,
 )
 from agent.coordination.transaction_limits import validate_session_name
+from agent.toolkit.clients.consul import ConsulClient
 from agent.toolkit.errors import CoordinationError
 from agent.toolkit.restarting import start_loop
 from agent.toolkit.system.machine import machine_id

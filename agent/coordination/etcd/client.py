@@ -16,9 +16,9 @@ from typing import TypeVar
 
 from aiohttp.http import HttpProcessingError
 
-from agent.coordination.cluster.client import MAX_ERROR_LENGTH, TRANSPORT_ERRORS, AccessDenied, ClusterClient, NotExecuted, OutcomeUnknown
-from agent.coordination.cluster.request import PARSE_ERRORS, Request, Response
 from agent.coordination.etcd import requests
+from agent.toolkit.clients.cluster import MAX_ERROR_LENGTH, TRANSPORT_ERRORS, AccessDenied, ClusterClient, NotExecuted, OutcomeUnknown
+from agent.toolkit.clients.cluster_request import PARSE_ERRORS, Request, Response
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.instant import remaining_s

@@ -13,7 +13,6 @@ from dataclasses import replace
 from typing import TypeVar
 
 from agent.coordination.cluster.coordinator import DEFAULT_TIMEOUT_S, IDENTITY_KEY, Voter, stored_identity
-from agent.coordination.cluster.request import Request
 from agent.coordination.coordinator import Committed, Refused, Snapshot
 from agent.coordination.etcd import requests
 from agent.coordination.etcd.client import EtcdClient, EtcdConfig
@@ -22,6 +21,7 @@ from agent.coordination.etcd.keys import Keys, expected_state
 from agent.coordination.etcd.watches import Watches
 from agent.coordination.transaction_limits import validate_session_name, validate_transaction
 from agent.decision.transaction import Transaction
+from agent.toolkit.clients.cluster_request import Request
 from agent.toolkit.clients.etcd_api import ServerMetrics
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused

@@ -15,12 +15,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
-from agent.coordination.cluster.request import Request
 from agent.coordination.coordinator import Refused, Snapshot
 from agent.coordination.etcd import requests
 from agent.coordination.etcd.requests import Pair, Part, TransactionResult
 from agent.coordination.transaction_effect import apply_transaction
 from agent.decision.transaction import Entry, Transaction, Verb
+from agent.toolkit.clients.cluster_request import Request
 
 _NEW_INDEX = -1
 """Marks the entries that a transaction writes. etcd chooses their index."""

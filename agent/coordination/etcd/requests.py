@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import Any, TypeVar
 from urllib.parse import urlsplit
 
-from agent.coordination.cluster.request import Request, RetryPolicy
+from agent.toolkit.clients.cluster_request import Request, RetryPolicy
 from agent.toolkit.clients.etcd_api import ServerMetrics, parse_metrics
 
 LOGIN_PATH = "/v3/auth/authenticate"

@@ -16,7 +16,7 @@ import pytest
 from agent.demo.throwaway_postgres import free_port
 from tests.polling import WAIT_LIMIT_S, eventually
 
-OPTIONAL_LIBRARIES = {"apprise", "boto3", "cronsim", "dns", "docker", "h2", "jmespath", "psycopg", "pyroute2", "redis"}
+OPTIONAL_LIBRARIES = {"apprise", "boto3", "consul", "cronsim", "dns", "docker", "h2", "jmespath", "psycopg", "pyroute2", "redis"}
 
 
 class Agent:

@@ -59,7 +59,7 @@ async def test_shipped_policy_is_sufficient_and_required(kind: str, consul: Cons
     assert not (await one.read_state(leader(1))).is_current
     await one.update(leader(1), GUARD)
     assert (await one.read_state(leader(1))).is_current
-    with pytest.raises(ActionError, match="denied access"):
+    with pytest.raises(ActionError, match="denies access"):
         await endpoint(kind, consul, None).update(leader(2), GUARD)
     assert (await one.read_state(leader(1))).is_current
 
@@ -70,7 +70,7 @@ async def test_access_is_verified_only_for_a_token_that_may_write(kind: str, con
     token_file.write_text(consul.create_token(POLICY.read_text(encoding="utf-8").replace('"write"', '"read"')), encoding="utf-8")
     reader = endpoint(kind, consul, token_file)
     assert (await reader.read_state(leader(1))).epoch is None
-    with pytest.raises(ActionError, match="denied access"):
+    with pytest.raises(ActionError, match="denies access"):
         await reader.verify_access(leader(1))
 
 

@@ -47,7 +47,7 @@ def test_loading_all_kinds_imports_no_client_library() -> None:
         "kinds = [(package, kind) for package in Package for kind in known_kinds(package)]\n"
         "print([name for name in sys.modules if name.startswith(('actions.proxies', 'actions.dns'))])\n"
         "print(len([load_kind(*kind).options_model.model_json_schema() for kind in kinds]) == len(kinds))\n"
-        "print(sorted({'aiohttp', 'boto3', 'botocore', 'dns', 'psycopg', 'redis', 'pyroute2'} & set(sys.modules)))"
+        "print(sorted({'aiohttp', 'boto3', 'botocore', 'consul', 'dns', 'psycopg', 'redis', 'pyroute2'} & set(sys.modules)))"
     )
     output = subprocess.run([sys.executable, "-c", script], check=True, capture_output=True, text=True, timeout=240).stdout
     assert output.splitlines() == ["[]", "True", "[]"]

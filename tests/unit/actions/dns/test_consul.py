@@ -105,7 +105,7 @@ async def test_missing_token_file_and_unreachable_consul_are_reported(tmp_path: 
     with pytest.raises(ActionError, match=r"token_file: cannot read /"):
         await endpoint.read_state(FIRST)
     secret.write_text("x", encoding="ascii")
-    with pytest.raises(ActionError, match="Consul is unreachable: Connection refused"):
+    with pytest.raises(ActionError, match=r"Consul at http://127.0.0.1:1: cannot connect"):
         await endpoint.read_state(FIRST)
     await endpoint.close()
 
@@ -116,7 +116,7 @@ async def test_access_is_not_verified_for_a_token_that_may_only_read(tmp_path: P
     with loopback_cluster(require_part("Consul"), servers=1, acl=Acl()) as cluster:
         token = cluster.create_token('node "quorate" {policy="write"} service "db" {policy="read"}')
         endpoint = ConsulHarness(cluster, tmp_path).endpoint(secret=token)
-        with pytest.raises(ActionError, match="may not write"):
+        with pytest.raises(ActionError, match=r"denies access.*service:write"):
             await endpoint.verify_access(FIRST)
         await endpoint.close()
 

@@ -12,13 +12,12 @@ from collections.abc import AsyncIterator, Callable
 
 import pytest
 
-from agent.coordination.cluster import client as cluster_client
-from agent.coordination.cluster.client import Addresses
-from agent.coordination.consul.access import Access, ConsulConfig
-from agent.coordination.consul.client import ConsulClient
 from agent.coordination.consul.requests import get_key, list_keys, transaction
 from agent.coordination.coordinator import Committed, Refused
 from agent.decision.transaction import Operation, Verb
+from agent.toolkit.clients import cluster as cluster_client
+from agent.toolkit.clients.cluster import Addresses
+from agent.toolkit.clients.consul import ConsulClient
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from tests.plugins.steady_clock import LoopClock
@@ -44,7 +43,7 @@ async def make_client() -> AsyncIterator[MakeClient]:
 
     def make(*servers: ScriptedServer | str, token: str | None = None, clock: Clock | None = None) -> ConsulClient:
         urls = tuple(server if isinstance(server, str) else server.url for server in servers)
-        clients.append(ConsulClient(urls, Access(ConsulConfig(urls, token=token)), clock or LoopClock()))
+        clients.append(ConsulClient(urls, None, lambda: token, clock or LoopClock()))
         return clients[-1]
 
     yield make
@@ -302,7 +301,7 @@ async def test_denied_operation_raises_instead_of_returning_refused(make_client:
 
 async def test_listing_filtered_by_acls_raises_instead_of_omitting_keys(make_client: MakeClient) -> None:
     async with scripted_server(Reply(headers=("X-Consul-Index: 7", "X-Consul-Results-Filtered-By-Acls: true"))) as server:
-        with pytest.raises(CoordinationRefused, match="cannot read all"):
+        with pytest.raises(CoordinationRefused, match="cannot read everything"):
             await make_client(server).send(READ, WAIT_LIMIT_S)
 
 

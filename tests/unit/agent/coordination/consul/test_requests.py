@@ -7,7 +7,6 @@ import json
 
 import pytest
 
-from agent.coordination.cluster.request import PARSE_ERRORS, Response, RetryPolicy
 from agent.coordination.consul.requests import (
     SessionInfo,
     cleanup_dead_servers,
@@ -23,6 +22,7 @@ from agent.coordination.consul.requests import (
 )
 from agent.coordination.coordinator import Committed, Refused
 from agent.decision.transaction import Entry, Operation, Verb
+from agent.toolkit.clients.cluster_request import PARSE_ERRORS, Response, RetryPolicy
 from agent.toolkit.errors import CoordinationRefused
 
 INDEX_HEADER = {"X-Consul-Index": "12"}

@@ -11,10 +11,10 @@ import pytest
 
 from agent.coordination.consul import sessions as consul_session
 from agent.coordination.consul.access import Access, ConsulConfig
-from agent.coordination.consul.client import ConsulClient
 from agent.coordination.consul.coordinator import ConsulCoordinator
 from agent.coordination.consul.requests import create_session, session_exists
 from agent.coordination.consul.sessions import NAME_PREFIX, Sessions
+from agent.toolkit.clients.consul import ConsulClient
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.system.processes import ProcessIdentity, current_process
 from tests.lab.servers.consul.consul import ConsulCluster, loopback_cluster
@@ -52,7 +52,7 @@ async def connect() -> AsyncIterator[Connect]:
     opened: list[tuple[ConsulClient, Sessions]] = []
 
     async def make(url: str, nonce: str = "n1") -> tuple[ConsulClient, Sessions]:
-        client = ConsulClient((url,), Access(ConsulConfig((url,))), LoopClock())
+        client = ConsulClient((url,), None, lambda: None, LoopClock())
         opened.append((client, Sessions(client, nonce)))
         return opened[-1]
 

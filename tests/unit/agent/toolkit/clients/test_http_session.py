@@ -8,8 +8,8 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from actions.base import ActionError
+from actions.consul_client import ConsulRoutingClient
 from actions.docker_engine import DockerEngine
-from actions.proxies.consul_client import ConsulRoutingClient
 from actions.proxies.options import ConsulConfig
 from agent.toolkit.clients.http_session import open_session
 from tests.polling import eventually_async
@@ -19,7 +19,7 @@ from tests.servers.misbehaving import answering
 @pytest.mark.parametrize(
     "send_request",
     [
-        lambda: ConsulRoutingClient(ConsulConfig.model_validate({"url": "http://consul.example.test:8500"})).read("status/leader"),
+        lambda: ConsulRoutingClient(ConsulConfig.model_validate({"url": "http://consul.example.test:8500"}), 2.0).instances("db"),
         lambda: DockerEngine("tcp://docker.example.test:2375", 5.0).inspect("db"),
     ],
     ids=["consul", "docker"],

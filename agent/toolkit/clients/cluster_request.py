@@ -1,4 +1,4 @@
-"""A request to a coordinator's HTTP API as a value, with the parser of its response. `client.py` sends it."""
+"""A request to a coordinator's HTTP API as a value, with the parser of its response. `cluster.py` sends it."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ PARSE_ERRORS = (ValueError, KeyError, TypeError, IndexError, AttributeError)
 """The exceptions that `Request.parse` raises for a response that it does not understand."""
 
 T = TypeVar("T")
+U = TypeVar("U")
 
 
 class RetryPolicy(Enum):
@@ -41,3 +42,7 @@ class Request(Generic[T]):
     body: bytes = field(repr=False)
     repeat: RetryPolicy
     parse: Callable[[Response], T]
+
+    def then(self, convert: Callable[[T], U]) -> Request[U]:
+        """Return the same request with a converted result. `convert` may also raise one of PARSE_ERRORS."""
+        return Request(self.method, self.path, self.body, self.repeat, lambda response: convert(self.parse(response)))

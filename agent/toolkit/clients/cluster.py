@@ -23,7 +23,7 @@ from typing import ClassVar, TypeVar
 import aiohttp
 from yarl import URL
 
-from agent.coordination.cluster.request import PARSE_ERRORS, Request, Response, RetryPolicy
+from agent.toolkit.clients.cluster_request import PARSE_ERRORS, Request, Response, RetryPolicy
 from agent.toolkit.clients.http_session import fetch, open_session
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused

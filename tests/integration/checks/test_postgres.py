@@ -22,7 +22,7 @@ from checks.base import Level, Result, RunLog, Status
 from checks.network import ProbeFailed, Progress, Reason
 from checks.postgres.check import PostgresCheck, PostgresOptions
 from checks.postgres.client import Connection, Target, connect, parse_target, query_value
-from checks.postgres.facts import PostgresFacts, read_facts
+from checks.postgres.facts import PostgresFacts, read_facts, read_prepared_facts
 from checks.postgres.write_probe import Writable, WriteProbe
 from tests.polling import WAIT_LIMIT_S, eventually, eventually_async
 from tests.servers.postgres import PASSWORDS, PostgresServer, all_bin_dirs, copy_new_cluster, initdb_with_tls, oldest_and_newest
@@ -306,6 +306,15 @@ async def test_frozen_server_is_unhealthy_at_the_deadline(postgres: PostgresServ
     assert result.status is Status.UNHEALTHY
     assert "accepted the connection but did not respond within 0.5 s" in result.sentence
     assert (observed.writable, observed.reason) == (False, Reason.TIMEOUT)
+
+
+async def test_prepared_query_follows_the_server_and_can_be_prepared_again(postgres: PostgresServer) -> None:
+    async with connected(postgres.dsn("quorate")) as connection:
+        positions = []
+        for is_prepared in (False, True, False, True):
+            write_wal(postgres)
+            positions.append((await read_prepared_facts(connection, TIMEOUT_S, is_prepared=is_prepared)).lsn)
+    assert positions == sorted(set(positions))
 
 
 async def test_query_on_an_open_connection_to_a_frozen_server_times_out(postgres: PostgresServer) -> None:

@@ -42,13 +42,20 @@ def _derived(group: GroupStatus) -> Iterator[Finding]:
         if member.problem:
             yield fault(Source.MEMBER, "member_unhealthy", member.problem, member.name, member.name)
         for vip in member.routes:
-            if vip.state is VipState.CONFLICT and vip.sentence != member.problem:
+            if vip.state is VipState.CONFLICT and vip.name != _missing_vip(member, group):
                 yield fault(Source.ROUTE, "vip_conflict", vip.sentence, vip.name, member.name).as_unknown(is_pending=False)
         for route in member.signposts:
             if route.here and route.sentence:
                 yield warning(Source.ROUTE, "route_warning", f"{route.name}: {route.sentence}", route.name, member.name)
             elif not route.here and member.name == group.leader and member.is_reachable and route.name not in overdue:
                 yield route.as_fault(member.name).as_unknown(is_pending=True)
+
+
+def _missing_vip(member: MemberStatus, group: GroupStatus) -> str | None:
+    """Return the VIP whose state makes a leader unhealthy, and is therefore reported already."""
+    if member.name != group.leader or member.healthy or group.writes is None or not group.writes.taken:
+        return None
+    return next((vip.name for vip in member.routes if vip.state is not VipState.PRESENT), None)
 
 
 def _with_health(member: MemberStatus, findings: Iterable[Finding]) -> MemberStatus:
@@ -86,11 +93,12 @@ def merged(findings: Iterable[Finding]) -> list[Finding]:
     return list({(finding.group, finding.state, finding.line): finding for finding in map(as_one, alike(findings))}.values())
 
 
-def problem_lines(findings: Iterable[Finding], stated: str = "") -> tuple[str, ...]:
-    """Return the lines for the faults and wrong routes that neither the members' rows nor the text `stated` show."""
+def problem_lines(findings: Iterable[Finding], cause: Finding | None) -> tuple[str, ...]:
+    """Return the lines for the faults and wrong routes that the members' rows do not show, except the verdict's `cause`."""
     faults = (finding for finding in merged(findings) if finding.degrades or (finding.source == Source.ROUTE and not finding.is_warning))
+    stated = None if cause is None else (cause.key, cause.node)
     return tuple(
-        finding.line for finding in faults if finding.source not in (Source.GROUP, Source.MEMBER) and finding.problem not in stated
+        finding.line for finding in faults if finding.source not in (Source.GROUP, Source.MEMBER) and (finding.key, finding.node) != stated
     )
 
 

@@ -71,7 +71,7 @@ def with_verdict(group: GroupStatus, local_node: str, advice: Advice | None = No
         error = error_line(failing.name, failing.last_error)
         lines = (verdict.why, error) if verdict.why else (error,)
         verdict = replace(verdict, why="; ".join(lines), why_lines=lines)
-    return replace(group, verdict=verdict, problems=problem_lines(group.findings, verdict.why))
+    return replace(group, verdict=verdict, problems=problem_lines(group.findings, _cause(group) if group.writes.taken else None))
 
 
 def _site_lost_verdict(group: GroupStatus, lost_site: SiteStatus, advice: Advice | None) -> Verdict:
@@ -177,8 +177,7 @@ def _serving_verdict(group: GroupStatus, writes: WritesStatus, local_node: str) 
     """Return the verdict for a group that accepts writes. Its most urgent finding is the cause."""
     primary = f"{primary_name(group.engine)}: {writes.node}"
     primary_note = f"({primary}, which {serving_phrase(group)})"
-    findings = merged(group.findings)
-    faults = [finding for finding in findings if finding.degrades and finding.source != Source.GROUP]
+    faults = _faults(group)
     problem = faults[0].problem if faults else ""
     if len(faults) > 1 and not faults[0].defeats_failover:
         problem += f" (and {len(faults) - 1} more)"
@@ -190,9 +189,21 @@ def _serving_verdict(group: GroupStatus, writes: WritesStatus, local_node: str) 
         return Verdict(Level.FAIR, _no_failover_text(group, writes), group.blocking[0], _recommended_step(group, local_node))
     if faults:
         return Verdict(Level.FAIR, f"{group.name}: DEGRADED {primary_note}", problem, step_for(faults[0], group, local_node))
-    if pending := next((finding for finding in findings if finding.is_pending), None):
+    if pending := _cause(group):
         return Verdict(Level.UNKNOWN, f"{group.name}: UNCONFIRMED {primary_note}", pending.sentence, WAIT_FOR_TEST)
     return Verdict(Level.GOOD, f"{group.name}: healthy ({primary})")
+
+
+def _faults(group: GroupStatus) -> list[Finding]:
+    return [finding for finding in merged(group.findings) if finding.degrades and finding.source != Source.GROUP]
+
+
+def _cause(group: GroupStatus) -> Finding | None:
+    """Return the finding that the verdict of a serving group names."""
+    if group.blocking and not group.paused:
+        return None
+    pending = () if group.blocking else (finding for finding in merged(group.findings) if finding.is_pending)
+    return next(iter((*_faults(group), *pending)), None)
 
 
 def step_for(finding: Finding, group: GroupStatus, local_node: str) -> Step:

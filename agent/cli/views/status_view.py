@@ -212,7 +212,7 @@ def _problems(group: GroupStatus, verdict_text: str) -> Iterator[str]:
     for reason in group.blocking[:1] if Blocker.WENT_BACK in group.blockers else group.blocking:  # the others rest on outdated data
         if reason not in verdict_text and reason not in repeated:
             yield f"failover is blocked; {reason}"
-    yield from problem_lines(group.findings, verdict_text)
+    yield from group.problems if verdict_text else problem_lines(group.findings, None)
     for subject, fault in _faults(group):
         if fault not in verdict_text:
             yield f"{subject}: {fault}" if subject else fault

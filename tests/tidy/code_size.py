@@ -6,15 +6,15 @@ The limits are enforced by rules.py. The medians are only informational.
 from __future__ import annotations
 
 import statistics
+from collections.abc import Sequence
 
 from tests.tidy import code, rules
 
 MEDIAN_FUNCTION_LINES = 7
 
 
-def measure(*directories: str) -> str:
-    """Return a line with the number and length of the functions and modules in these directories."""
-    modules = code.modules(*directories)
+def measure(modules: Sequence[code.Module]) -> str:
+    """Return a line with the number and length of these modules and their functions."""
     functions = sorted(code.line_count(function) for module in modules for function in code.functions(module))
     lines = sorted(module.text.count("\n") for module in modules)
     return (
@@ -25,13 +25,15 @@ def measure(*directories: str) -> str:
 
 
 def main() -> None:
-    """Print the statistics of the product and of the tests."""
+    """Print the statistics of the product, its simulator and the tests."""
     print(
         f"code size (median function {MEDIAN_FUNCTION_LINES}, at most {rules.MAX_FUNCTION_LINES}; "
         f"modules at most {rules.MAX_MODULE_LINES}):"
     )
-    print(f"  product  {measure(*code.PRODUCT)}")
-    print(f"  tests    {measure('tests')}")
+    simulator = [module for module in code.modules("agent") if module.path.startswith("agent/simulation/")]
+    print(f"  product    {measure([module for module in code.modules(*code.PRODUCT) if module not in simulator])}")
+    print(f"  simulator  {measure(simulator)}")
+    print(f"  tests      {measure(code.modules('tests'))}")
 
 
 if __name__ == "__main__":

@@ -80,3 +80,12 @@ class Polling:
             except error_type:
                 if is_last:
                     raise
+
+
+def until_tick_s(period_s: float) -> float:
+    """Return the time until the next multiple of the period, which is never longer than the period.
+
+    Routine loops wait for that, so that they share their wake-ups. Code runs several times slower just after one.
+    """
+    early_s = 1e-6  # a timer that fires this early still belongs to its tick
+    return min(period_s, period_s + early_s - (asyncio.get_running_loop().time() + early_s) % period_s)

@@ -26,6 +26,7 @@ from agent.reporting.write_availability import WriteAvailability
 from agent.toolkit.clock import Clock
 from agent.toolkit.files import StorageError
 from agent.toolkit.instant import Instant
+from agent.toolkit.polling import until_tick_s
 from agent.toolkit.repeated_warning import RepeatedWarning
 from agent.toolkit.restarting import start_loop
 from agent.toolkit.security.masking import mask
@@ -162,7 +163,7 @@ class AvailabilityHistory:
             while True:
                 for tick in range(1, SAVE_EVERY_TICKS + 1):
                     self.follow_silences()
-                    await asyncio.sleep(TICK_S)
+                    await asyncio.sleep(until_tick_s(TICK_S))
                     if (self._recorder.unsaved or self._recorder.has_changed) and tick % SAVE_CHANGES_EVERY_TICKS == 0:
                         break
                 saves.create_task(self.save(SAVE_TIMEOUT_S))

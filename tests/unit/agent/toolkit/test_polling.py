@@ -3,11 +3,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Coroutine
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
 from agent.simulation.loop import VirtualLoop
-from agent.toolkit.polling import Polling
+from agent.toolkit.polling import Polling, until_tick_s
 from tests.unit.agent.node_harness import ShiftedClock
 
 SCHEDULES = pytest.mark.parametrize(
@@ -84,3 +85,10 @@ def test_until_and_retry_end_at_the_first_success(timeout_s: float | None, ready
     assert run_simulated(wait("until", lambda: asyncio.sleep(0, is_ready()))) == (is_in_time, end_s)
     assert run_simulated(wait("retry", attempt, OSError)) == ("done" if is_in_time else error, end_s)
     assert run_simulated(wait("retry", attempt, KeyError)) == (error if ready_s else "done", 0)
+
+
+@pytest.mark.parametrize(("now_s", "expected_s"), [(100.2, 0.3), (100.5, 0.5), (100.5 - 1e-8, 0.5), (100.499, 0.001)])
+async def test_tick_is_the_next_multiple_and_never_more_than_a_period_away(now_s: float, expected_s: float) -> None:
+    with patch.object(asyncio.get_running_loop(), "time", lambda: now_s):
+        wait_s = until_tick_s(0.5)
+    assert (wait_s, wait_s <= 0.5) == (pytest.approx(expected_s), True)

@@ -67,6 +67,7 @@ from agent.reporting.failover_timeline import FailoverTimeline
 from agent.reporting.group_watch import GroupWatch
 from agent.reporting.metrics import ActionOutcome, FailoverOutcome, Metrics
 from agent.reporting.outage_events import describe_loss, note_outage
+from agent.reporting.served_until import ServedUntil
 from agent.reporting.state_report import is_routine, state_report
 from agent.reporting.takeover import (
     Takeover,
@@ -135,15 +136,6 @@ class CompletedPromotion:
     is_announced: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class LastCommit:
-    """The leader's position as of its clients' last commit, and the time of that, if it has seen one."""
-
-    epoch: int
-    lsn: int
-    wall_s: float | None
-
-
 class GroupReporter:
     """Observes one group's control loop."""
 
@@ -187,7 +179,7 @@ class GroupReporter:
         self._is_sync_set_bypassed = False
         self._kill_reason = ""
         """Why the leader's service was killed or has exited, until the service accepts writes again."""
-        self._last_commit: LastCommit | None = None
+        self._served_until: ServedUntil | None = None
         self._timeline = FailoverTimeline()
         self._vips: tuple[VipView, ...] = ()
         self._is_coordinator_reachable: bool | None = None
@@ -323,9 +315,9 @@ class GroupReporter:
     def _follow_commits(self, view: View) -> None:
         """Remember the leader's last commit, and add it to the history if the epoch ends although its clients were still writing."""
         record = view.lease.record
-        last = self._last_commit
+        last = self._served_until
         if last is not None and record is not None and record.epoch > last.epoch:
-            self._last_commit = None
+            self._served_until = None
             if last.wall_s is not None and record.holder != view.node:
                 self._start_history_write(
                     last.epoch, partial(append_last_commit, self._coordinator, view.group.name, last.epoch, last.wall_s)
@@ -333,11 +325,12 @@ class GroupReporter:
         service = view.service
         if view.held_lease is None or service.committed_lsn is None or service.polled_at is None or record is None:
             return
+        wall_s = self._clock.wall_s() - observer_elapsed_s(service.polled_at, self._clock.now())
         if last is None or last.epoch != record.epoch or view.intent(IntentKind.SWITCHOVER) is not None:
-            self._last_commit = LastCommit(record.epoch, service.committed_lsn, None) if record.holder == view.node else None
-        elif service.committed_lsn > last.lsn:
-            wall_s = self._clock.wall_s() - observer_elapsed_s(service.polled_at, self._clock.now())
-            self._last_commit = LastCommit(last.epoch, service.committed_lsn, wall_s - view.group.renew_s / 2)  # between two polls
+            is_holder = record.holder == view.node
+            self._served_until = ServedUntil(record.epoch, record.sequence, service.committed_lsn, wall_s) if is_holder else None
+        else:
+            self._served_until = last.after_poll(record.sequence, service.committed_lsn, wall_s, view.group.renew_s)
 
     def _report_coordinator_change(self, view: View, now: Instant) -> None:
         """Record an event when the coordinator becomes unreachable, or reachable again.

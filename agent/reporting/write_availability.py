@@ -34,6 +34,8 @@ from agent.toolkit.instant import Instant, has_passed, observer_elapsed_s
 
 WRITE_PROBE_TIMEOUT_S = 0.5
 """A Redis primary that leaves a write unanswered for this long is reported as blocking writes."""
+MAX_READ_DELAY_PERIODS = 4.0
+"""How late a heartbeat can be read, if the coordinator's server in use has died with the leader."""
 REPORT_DELAYS_S: Mapping[str, float] = {
     RefusalCause.WAL_STALLED: BLOCKED_COMMIT_S,
     RefusalCause.STANDBY_FLUSH: BLOCKED_COMMIT_S,
@@ -176,12 +178,21 @@ def observe_writes(view: View, wait: SyncWait | None, now: Instant) -> WriteObse
     """
     observation = _observe_members(view, wait, now)
     probe = view.observation
-    if probe is None or not probe.writable or observation.node not in (None, probe.node):
+    if probe is None or probe.writable is False or observation.node not in (None, probe.node):
         return observation
+    if probe.writable is None:
+        return _without_read_delay(observation, view.seen_writing.get(probe.node), view.group.renew_s)
     # The next probe is overdue if this host or the primary has stalled, and a report that arrives then may be old.
     next_probe_at = probe.probed_at.after(view.group.renew_s)
     stopped_at = observation.stopped_at and observation.stopped_at.earlier(next_probe_at)
     return replace(observation, at=observation.at.earlier(next_probe_at), stopped_at=stopped_at)
+
+
+def _without_read_delay(observation: WriteObservation, seen_at: Instant | None, renew_s: float) -> WriteObservation:
+    """Date back a report that has arrived soon after the last successful probe. It may be the last one of a host that has died."""
+    if not observation.accepts_writes or seen_at is None or observer_elapsed_s(seen_at, observation.at) > MAX_READ_DELAY_PERIODS * renew_s:
+        return observation
+    return replace(observation, at=observation.at.earlier(seen_at.after(renew_s)))
 
 
 def _observe_members(view: View, wait: SyncWait | None, now: Instant) -> WriteObservation:

@@ -142,6 +142,15 @@ def test_heartbeat_that_arrives_after_a_stall_does_not_shorten_the_outage(state:
     assert next_availability(writes, WriteObservation("pg1", at(1), accepts_writes=False)).since == at(-7)
 
 
+@pytest.mark.parametrize(("seen_s", "evidence_s"), [(2.0, 1.0), (30.0, 0.05)], ids=["the probes have just stopped", "long ago"])
+def test_heartbeat_that_is_read_late_does_not_shorten_the_outage(seen_s: float, evidence_s: float) -> None:
+    """A read of the coordinator hangs if the dead host was its server. The probes at first allow for an overload."""
+    view = standby_view(observation=observation_of_leader(writable=None), members=leader_heartbeat(ServiceState.PRIMARY))
+    view = replace(view, group=replace(view.group, renew_s=1.0), seen_writing={"pg1": NOW.after(-seen_s)})
+    observed = observe_writes(view, None, NOW)
+    assert (observed.accepts_writes, observed.at) == (True, NOW.after(-evidence_s))
+
+
 def test_one_heartbeat_against_a_failed_probe_does_not_end_an_outage() -> None:
     writes = next_availability(None, WriteObservation("pg1", at(0), accepts_writes=False))
     for second, expected in ((5, False), (5, False), (6, True)):

@@ -5,7 +5,7 @@ start: {leader: h1, coordinator_leader: h2}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:
   - {at: 1s, host: [h2, h3], fault: quorate_down}
-  - {at: 1s, host: [h2, h3], fault: end_service}
+  - {at: 1s, host: [h2, h3], fault: kill_service}
   - {at: 15s, host: h1, shell: "psql -qc 'SELECT pg_switch_wal()' > /dev/null"}
   - {at: 16s, fault: host_down, host: h1}
   - {at: 16s, host: [h2, h3], fault: quorate_up}

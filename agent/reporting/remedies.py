@@ -6,7 +6,6 @@ advice concerns, and `{nodes}` for several.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import dataclass
 
 from agent.reporting.status import Step
@@ -71,11 +70,6 @@ IN_CONTAINER = Remedies(
     reload_postgres="Run `SELECT pg_reload_conf()` there",
     correct_postgres_file="Correct that line, and run `SELECT pg_reload_conf()` there",
 )
-
-
-def runs_in_container(environment: Mapping[str, str]) -> bool:
-    """Return whether this is the environment of a process in one of quorate's containers."""
-    return environment.get("QUORATE_IN_CONTAINER") == "yes"
 
 
 def remedies(*, in_container: bool) -> Remedies:

@@ -25,13 +25,13 @@ from agent.preconditions.definitions.advice import agents_respond
 from agent.preconditions.definitions.postgres_container import single_container
 from agent.preconditions.testing import run_once
 from agent.reporting.findings import merged
-from agent.reporting.remedies import runs_in_container
 from agent.reporting.status import EXIT_CODES, Level, StatusDocument, from_json
 from agent.setup.compose.group import Adoption
 from agent.setup.compose.override import MOUNT_POINT, SIDECAR
 from agent.setup.compose.stack import read_adoption
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.system.machine import runs_in_container
 from agent.toolkit.text import pluralise
 
 MAX_PARALLEL_REQUESTS = 16

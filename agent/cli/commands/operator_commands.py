@@ -52,9 +52,10 @@ from agent.configuration.group_spec import group_spec_of
 from agent.decision.view import IntentKind
 from agent.operations.requests import RequestResult
 from agent.reporting.inventories import REPORT_PERIODS
-from agent.reporting.remedies import remedies, runs_in_container
+from agent.reporting.remedies import remedies
 from agent.toolkit.errors import UsageError
 from agent.toolkit.files import is_locked
+from agent.toolkit.system.machine import runs_in_container
 
 app = typer.Typer()
 

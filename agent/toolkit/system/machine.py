@@ -1,7 +1,8 @@
-"""The machine ID and the boot ID."""
+"""The machine ID, the boot ID, and whether this is a container."""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from pathlib import Path
 
 
@@ -16,3 +17,8 @@ def machine_id() -> str:
 def boot_id() -> str:
     """Return the kernel's ID for this boot. If it changes, all earlier deadlines are void."""
     return Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
+
+
+def runs_in_container(environment: Mapping[str, str]) -> bool:
+    """Return whether this is the environment of a process in one of quorate's containers."""
+    return environment.get("QUORATE_IN_CONTAINER") == "yes"

@@ -135,8 +135,7 @@ async def test_checks_and_endpoints_reach_consul_with_the_coordinators_tls_setti
         await coordinator.close()
         assert (await build_check(configuration.checks["consul"]).probe(30, RunLog())).status is Status.HEALTHY
         for endpoint in build_endpoints("a", configuration.groups["a"]):
-            with pytest.raises(ActionError, match="Connection refused"):
-                await endpoint.read_state(LEADER)
+            assert not (await endpoint.read_state(LEADER)).is_current  # at the second address
             await endpoint.update(LEADER, Guard())
             assert (await endpoint.read_state(LEADER)).is_current
             await endpoint.close()

@@ -39,7 +39,8 @@ def read_downtimes(lab: Lab, start_ns: int, end_ns: int) -> Downtimes:
     for name, outages, rows, omitted_below_s in sources:
         periods = [(from_s - offset_s, min(until_s - offset_s, rows[-1].at_ns / 1e9)) for from_s, until_s in outages or ()]
         watched = [(from_s, until_s) for from_s, until_s in periods if until_s > max(from_s, start_ns / 1e9)]
-        found = compare(with_smart_shutdowns(client_gaps(rows, late, retry_s), signals_s), watched, lab.renew_s, omitted_below_s)
+        gaps = (gap for gap in client_gaps(rows, late, retry_s) if gap.end_s > start_ns / 1e9)
+        found = compare(with_smart_shutdowns(gaps, signals_s), watched, lab.renew_s, omitted_below_s)
         downtimes[name] = None if outages is None else [replace(each, start_s=round(each.start_s - start_ns / 1e9, 3)) for each in found]
     return downtimes
 

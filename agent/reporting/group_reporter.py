@@ -67,7 +67,7 @@ from agent.reporting.failover_timeline import FailoverTimeline
 from agent.reporting.group_watch import GroupWatch
 from agent.reporting.metrics import ActionOutcome, FailoverOutcome, Metrics
 from agent.reporting.outage_events import describe_loss, note_outage
-from agent.reporting.served_until import ServedUntil
+from agent.reporting.served_until import ServedUntil, acknowledged_lsn
 from agent.reporting.state_report import is_routine, state_report
 from agent.reporting.takeover import (
     Takeover,
@@ -323,14 +323,15 @@ class GroupReporter:
                     last.epoch, partial(append_last_commit, self._coordinator, view.group.name, last.epoch, last.wall_s)
                 )
         service = view.service
-        if view.held_lease is None or service.committed_lsn is None or service.polled_at is None or record is None:
+        lsn = acknowledged_lsn(service)
+        if view.held_lease is None or lsn is None or service.polled_at is None or record is None:
             return
         wall_s = self._clock.wall_s() - observer_elapsed_s(service.polled_at, self._clock.now())
         if last is None or last.epoch != record.epoch or view.intent(IntentKind.SWITCHOVER) is not None:
             is_holder = record.holder == view.node
-            self._served_until = ServedUntil(record.epoch, record.sequence, service.committed_lsn, wall_s) if is_holder else None
+            self._served_until = ServedUntil(record.epoch, record.sequence, lsn, wall_s) if is_holder else None
         else:
-            self._served_until = last.after_poll(record.sequence, service.committed_lsn, wall_s, view.group.renew_s)
+            self._served_until = last.after_poll(record.sequence, lsn, wall_s, view.group.renew_s)
 
     def _report_coordinator_change(self, view: View, now: Instant) -> None:
         """Record an event when the coordinator becomes unreachable, or reachable again.

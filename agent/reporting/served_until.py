@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
+from agent.decision.view import ServiceView
+
 MAX_GAP_PERIODS = 2.0
 """A commit that comes later than this after the previous one, and after the last renewal, says nothing about the time in between.
 
@@ -25,7 +27,16 @@ class ServedUntil:
 
     def after_poll(self, sequence: int, lsn: int, wall_s: float, renew_s: float) -> ServedUntil:
         """Return the state after a poll at `wall_s`, which has found that `lsn` includes every commit."""
-        seen = replace(self, sequence=sequence, lsn=lsn, connected_wall_s=self.connected_wall_s if sequence == self.sequence else wall_s)
+        connected_wall_s = self.connected_wall_s if sequence == self.sequence else wall_s
+        seen = replace(self, sequence=sequence, lsn=max(lsn, self.lsn), connected_wall_s=connected_wall_s)
         if lsn <= self.lsn or wall_s - seen.connected_wall_s > MAX_GAP_PERIODS * renew_s:
             return seen
         return replace(seen, connected_wall_s=wall_s, wall_s=wall_s - renew_s / 2)  # between two polls
+
+
+def acknowledged_lsn(service: ServiceView) -> int | None:
+    """Return a primary's `committed_lsn`, without what its synchronous standby lacks. An ordinary client is still waiting for that."""
+    if service.committed_lsn is None or not service.sync_names:
+        return service.committed_lsn
+    flushed_lsn = max((replica.flushed_lsn for replica in service.replicas if replica.name in service.sync_names), default=0)
+    return min(service.committed_lsn, flushed_lsn)

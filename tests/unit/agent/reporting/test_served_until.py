@@ -1,6 +1,7 @@
 import pytest
 
-from agent.reporting.served_until import ServedUntil
+from agent.decision.view import Replica, ServiceState, ServiceView
+from agent.reporting.served_until import ServedUntil, acknowledged_lsn
 
 
 @pytest.mark.parametrize(
@@ -19,3 +20,9 @@ def test_commits_count_until_the_first_gap_without_a_renewal(polls, expected_s):
     for wall_s, letter in enumerate(polls, 1):
         state = state.after_poll(state.sequence + (letter in "rB"), state.lsn + (letter in "cB"), wall_s, 1.0)
     assert state.wall_s == expected_s
+
+
+@pytest.mark.parametrize(("sync_names", "lsn"), [((), 90), (("pg2",), 50), (("pg3",), 90), (("pg4",), 0)])
+def test_commit_that_did_not_wait_for_the_synchronous_standby_does_not_count(sync_names, lsn):
+    replicas = tuple(Replica(name, streaming=True, flushed_lsn=at, is_sync=name in sync_names) for name, at in (("pg2", 50), ("pg3", 99)))
+    assert acknowledged_lsn(ServiceView(ServiceState.PRIMARY, committed_lsn=90, sync_names=sync_names, replicas=replicas)) == lsn

@@ -323,7 +323,7 @@ class GroupReporter:
                     last.epoch, partial(append_last_commit, self._coordinator, view.group.name, last.epoch, last.wall_s)
                 )
         service = view.service
-        lsn = acknowledged_lsn(service)
+        lsn = acknowledged_lsn(service, awaits_any_replica=view.group.keeps_confirmed_writes)
         if view.held_lease is None or lsn is None or service.polled_at is None or record is None:
             return
         wall_s = self._clock.wall_s() - observer_elapsed_s(service.polled_at, self._clock.now())

@@ -34,9 +34,12 @@ class ServedUntil:
         return replace(seen, connected_wall_s=wall_s, wall_s=wall_s - renew_s / 2)  # between two polls
 
 
-def acknowledged_lsn(service: ServiceView) -> int | None:
-    """Return a primary's `committed_lsn`, without what its synchronous standby lacks. An ordinary client is still waiting for that."""
-    if service.committed_lsn is None or not service.sync_names:
+def acknowledged_lsn(service: ServiceView, *, awaits_any_replica: bool) -> int | None:
+    """Return a primary's `committed_lsn`, without what its synchronous standby lacks. An ordinary client is still waiting for that.
+
+    `awaits_any_replica` is for Redis with `durability: sync`, whose clients use WAIT.
+    """
+    if service.committed_lsn is None or not (service.sync_names or awaits_any_replica):
         return service.committed_lsn
-    flushed_lsn = max((replica.flushed_lsn for replica in service.replicas if replica.name in service.sync_names), default=0)
-    return min(service.committed_lsn, flushed_lsn)
+    awaited = (replica for replica in service.replicas if awaits_any_replica or replica.name in service.sync_names)
+    return min(service.committed_lsn, max((replica.flushed_lsn for replica in awaited), default=0))

@@ -22,7 +22,10 @@ def test_commits_count_until_the_first_gap_without_a_renewal(polls, expected_s):
     assert state.wall_s == expected_s
 
 
-@pytest.mark.parametrize(("sync_names", "lsn"), [((), 90), (("pg2",), 50), (("pg3",), 90), (("pg4",), 0)])
-def test_commit_that_did_not_wait_for_the_synchronous_standby_does_not_count(sync_names, lsn):
-    replicas = tuple(Replica(name, streaming=True, flushed_lsn=at, is_sync=name in sync_names) for name, at in (("pg2", 50), ("pg3", 99)))
-    assert acknowledged_lsn(ServiceView(ServiceState.PRIMARY, committed_lsn=90, sync_names=sync_names, replicas=replicas)) == lsn
+@pytest.mark.parametrize(
+    ("sync_names", "awaits_any", "lsn"), [((), False, 90), (("pg2",), False, 50), (("pg4",), False, 0), ((), True, 70)]
+)
+def test_commit_that_did_not_wait_for_the_synchronous_standby_does_not_count(sync_names, awaits_any, lsn):
+    replicas = tuple(Replica(name, streaming=True, flushed_lsn=at, is_sync=name in sync_names) for name, at in (("pg2", 50), ("pg3", 70)))
+    service = ServiceView(ServiceState.PRIMARY, committed_lsn=90, sync_names=sync_names, replicas=replicas)
+    assert acknowledged_lsn(service, awaits_any_replica=awaits_any) == lsn

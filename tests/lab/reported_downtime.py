@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any
 
+from agent.toolkit.units import parse_duration_s
 from tests.lab.group_file import API_PORT
 from tests.lab.lab import Lab
 from tests.lab.measurement import messages
@@ -71,7 +72,8 @@ def check_messages(lab: Lab, start_ns: int, end_ns: int, lost_rows: int | None) 
     if not reasons.shorter:
         yield from messages.unreported_outages(gaps, heard, [entry.at_ns / 1e9 for entry in lab.timeline], end_ns / 1e9)
     if not reasons.longer:
-        yield from messages.false_outages(gaps, heard)
+        delays = (delay for step in lab.scenario.steps if (delay := (step.set or {}).get("notifications.pager.after")))
+        yield from messages.false_outages(gaps, heard, min((messages.AFTER_S, *map(parse_duration_s, delays))))
     yield from messages.unreported_loss(lost_rows, heard)
 
 

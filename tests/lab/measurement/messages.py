@@ -66,13 +66,13 @@ def _has_length(notice: Heard, gap: Gap, gaps: Sequence[Gap]) -> bool:
     return gap.min_s - tolerance_s <= notice.length_s <= sum(other.max_s for other in nearby) + tolerance_s
 
 
-def false_outages(gaps: Sequence[Gap], heard: Sequence[Heard]) -> Iterator[str]:
+def false_outages(gaps: Sequence[Gap], heard: Sequence[Heard], after_s: float = AFTER_S) -> Iterator[str]:
     """Yield each claim of an outage that the client has not had. A message can be delayed, so any earlier outage justifies it."""
     for notice in (notice for notice in heard if not _ASSUMPTION.search(notice.sentence)):
         is_page = _CLAIM.search(notice.sentence) is not None
-        claimed_s = AFTER_S if is_page else notice.length_s or 0.0
+        claimed_s = after_s if is_page else notice.length_s or 0.0
         had_s = sum(gap.max_s for gap in gaps if gap.start_s < notice.at_s and gap.max_s > 1)
-        if claimed_s >= AFTER_S and had_s < (1 - TOLERATED_SHARE) * claimed_s - (30 if " min of" in notice.sentence else 0):
+        if (is_page or claimed_s >= AFTER_S) and had_s < (1 - TOLERATED_SHARE) * claimed_s - (30 if " min of" in notice.sentence else 0):
             yield f"the client had {had_s:.1f} s without writes, but was told: {notice.sentence}"
 
 

@@ -117,7 +117,9 @@ class ConsulRoutingClient:
             client.addresses.move_to_end(client.addresses.in_order[0])
             raise
         except CoordinationError as error:
-            raise (ActionTimeout if _is_timeout(error) else ActionError)(clean(str(error))) from None
+            if _is_timeout(error):
+                raise ActionTimeout(f"Consul at {client.addresses.in_order[-1]} did not respond within {self._timeout_s:g} s") from None
+            raise ActionError(clean(str(error))) from None
         finally:
             self._urls = client.addresses.in_order
             await client.close()

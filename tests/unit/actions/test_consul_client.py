@@ -101,7 +101,7 @@ async def test_stale_index_raises_cas_conflict() -> None:
 async def test_connection_failures_are_reported_clearly(tmp_path: Path) -> None:
     async with scripted_server(HANG) as server:
         consul = client(server.url, timeout_s=0.5)
-        with pytest.raises(ActionTimeout, match=f"^Consul at {server.url}: no .* within 0.5 s$"):
+        with pytest.raises(ActionTimeout, match=f"^Consul at {server.url} did not respond within 0.5 s$"):
             await consul.instances("db")
     with refused() as port:
         consul = client(f"http://127.0.0.1:{port}")

@@ -82,7 +82,8 @@ class ConsulRoutingClient:
     async def save_query(self, identity: str | None, query: dict[str, Any]) -> None:
         """Create or replace a prepared query. py-consul's calls would make it a template, and store a token in it."""
         method, path = ("POST", "/v1/query") if identity is None else ("PUT", f"/v1/query/{identity}")
-        await self._send((await _requests()).write_request(method, path, query))
+        if not await self._send((await _requests()).write_request(method, path, query)):
+            raise ActionError("Consul did not save the prepared query (HTTP 404)")
 
     async def read_keys(self, key_name: str, prefix: str) -> tuple[Entry, tuple[Entry, ...]]:
         """Read one key and all keys under a prefix in one transaction. A missing key is returned as an empty entry with index 0."""

@@ -117,3 +117,9 @@ def test_operations_and_entries_use_consuls_json_format() -> None:
     assert kv_operation("delete", "a") == {"KV": {"Verb": "delete", "Key": "a"}}
     assert Entry.from_json({"Key": "a", "ModifyIndex": 3, "Value": "Yg=="}) == Entry("a", 3, "b")
     assert Entry.from_json({"Key": "a", "ModifyIndex": 0, "Value": None}) == Entry("a", 0, "")
+
+
+async def test_query_that_is_not_found_does_not_count_as_saved() -> None:
+    async with scripted_server(Reply(404, "")) as server:
+        with pytest.raises(ActionError, match="HTTP 404"):
+            await client(server.url).save_query("1", {})

@@ -12,7 +12,7 @@ from agent.toolkit.units import parse_duration_s
 from tests.lab.group_file import API_PORT
 from tests.lab.lab import Lab
 from tests.lab.measurement import messages
-from tests.lab.measurement.downtime import Comparison, Gap, Period, client_gaps, compare, with_smart_shutdowns
+from tests.lab.measurement.downtime import Comparison, Period, client_gaps, compare, with_smart_shutdowns
 from tests.lab.measurement.measures import AcknowledgedRow
 from tests.lab.measurement.polling_connection import now_ns
 from tests.lab.scenario import GROUP, DowntimeDiffers
@@ -62,30 +62,22 @@ def check_messages(lab: Lab, start_ns: int, end_ns: int, lost_rows: int | None) 
     rows = [*_ledger_until(lab, end_ns), AcknowledgedRow(0, end_ns, end_ns)]
     found = client_gaps(rows, lab.client.samples().late, plan.timeout_s + len(plan.targets) * plan.every_s)
     gaps = with_smart_shutdowns(found, [at_ns / 1e9 for host in lab.members() for at_ns in host.smart_shutdowns_ns])
-    heard = [
+    every = [
         messages.Heard(notification.at_ns / 1e9, *notice.split(), sentence)
         for notification in lab.notifications()
         for notice, subject, sentence in zip(notification.notices, notification.subjects, notification.sentences, strict=False)
-        if subject == GROUP and notification.at_ns > start_ns
+        if subject == GROUP
     ]
+    heard = [notice for notice in every if notice.at_s > start_ns / 1e9]
     reasons = lab.scenario.downtime_differs
     if not reasons.shorter:
         yield from messages.unreported_outages(gaps, heard, [entry.at_ns / 1e9 for entry in lab.timeline], end_ns / 1e9)
     if not reasons.longer:
         delays = (delay for step in lab.scenario.steps if (delay := (step.set or {}).get("notifications.pager.after")))
-        yield from messages.false_outages(
-            [*_slow_bootstrap(lab, rows[0].at_ns), *gaps], heard, min((messages.AFTER_S, *map(parse_duration_s, delays)))
-        )
+        excused = messages.end_of_slow_bootstrap(every, rows[0].at_ns / 1e9)
+        after_s = min((messages.AFTER_S, *map(parse_duration_s, delays)))
+        yield from messages.false_outages(gaps, [notice for notice in heard if notice is not excused], after_s)
     yield from messages.unreported_loss(lost_rows, heard)
-
-
-def _slow_bootstrap(lab: Lab, first_write_ns: int) -> list[Gap]:
-    """Return the time before the first write if it was paged, because the page's resolution can come after the scenario's start."""
-    pages_ns = [each.at_ns for each in lab.notifications() if each.at_ns < first_write_ns and "group.no_writes began" in each.notices]
-    if not pages_ns:
-        return []
-    start_s = min(pages_ns) / 1e9 - messages.AFTER_S
-    return [Gap(start_s, first_write_ns / 1e9, 0.0, first_write_ns / 1e9 - start_s)]
 
 
 def _ledger_until(lab: Lab, end_ns: int) -> list[AcknowledgedRow]:

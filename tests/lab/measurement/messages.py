@@ -76,6 +76,14 @@ def false_outages(gaps: Sequence[Gap], heard: Sequence[Heard], after_s: float = 
             yield f"the client had {had_s:.1f} s without writes, but was told: {notice.sentence}"
 
 
+def end_of_slow_bootstrap(heard: Sequence[Heard], first_write_s: float) -> Heard | None:
+    """Return the resolution of a page that preceded the client's first write. It can arrive after the scenario has begun."""
+    notices = [notice for notice in heard if notice.event == "group.no_writes"]
+    if not any(notice.stage == "began" and notice.at_s < first_write_s for notice in notices):
+        return None
+    return next((notice for notice in notices if notice.stage == "over"), None)
+
+
 def unreported_loss(lost_rows: int | None, heard: Sequence[Heard]) -> Iterator[str]:
     if lost_rows and not any(_LOSS.search(notice.sentence) for notice in heard):
         yield f"no message names the loss of {lost_rows} acknowledged rows"

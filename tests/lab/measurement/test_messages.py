@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.lab.measurement.downtime import Gap
-from tests.lab.measurement.messages import Heard, false_outages, unreported_loss, unreported_outages
+from tests.lab.measurement.messages import Heard, end_of_slow_bootstrap, false_outages, unreported_loss, unreported_outages
 
 OUTAGE = Gap(100.0, 160.0, 58.0, 60.0)
 PAGE = Heard(111.0, "group.no_writes", "began", "main: WRITE OUTAGE for 11 s")
@@ -36,6 +36,11 @@ def test_outage_that_the_client_did_not_have_is_a_fault() -> None:
     short = [Gap(100.0, 102.0, 1.0, 2.0)]
     assert [len(list(false_outages(short, [notice]))) for notice in (PAGE, HEDGED, resolution(30), resolution(2))] == [1, 0, 1, 0]
     assert list(false_outages([OUTAGE], [PAGE, resolution(59)])) == []
+
+
+def test_only_the_first_resolution_of_a_page_before_the_first_write_is_excused() -> None:
+    heard = [PAGE, resolution(13, 120.0), resolution(30)]
+    assert [end_of_slow_bootstrap(heard, first_write_s) for first_write_s in (115.0, 100.0)] == [heard[1], None]
 
 
 def test_lost_rows_must_be_named() -> None:

@@ -168,6 +168,9 @@ address() { python -c 'import sys, dns.resolver as r; print(*r.resolve_at("192.0
 # timed COMMAND...: run it, and print how long it took.
 timed() { TIMEFORMAT="$*: %R s"; time "$@" < /dev/null; }
 
+# lead_here: switch over to this host, unless it leads already.
+lead_here() { led_by "$QUORATE_NODE" main || quorate switchover main --to "$QUORATE_NODE" --yes; }
+
 # start_with_release COMMIT: in `before`, make every host run that release. `released COMMAND...` then runs its command line.
 # Its version gets a suffix, because the checkout has the same number until the next release.
 start_with_release() {
@@ -194,14 +197,15 @@ runs_version() {
     prints "$(grep -Po '__version__ = "\K[^"]+' "$directory/agent/__init__.py")" api status version
 }
 
-# install_version this|released: upgrade or downgrade this host, as docs/upgrade.md says. The agent must keep its saved state.
+# install_version this|released [agent|watchdog]: upgrade or downgrade this host, as docs/upgrade.md says. The agent must keep its saved
+# state. With a second argument, only that process is restarted, as the Debian package does with a leader's agent.
 install_version() {
-    if runs_version "$1"; then echo "$QUORATE_NODE already runs $1"; return 1; fi
+    if [[ ${2:-} != watchdog ]] && runs_version "$1"; then echo "$QUORATE_NODE already runs $1"; return 1; fi
     quorate pause main --reason upgrade --yes
     rm -f "$LAB/$QUORATE_NODE/installed"
     test "$1" = this || ln -s "$LAB/released" "$LAB/$QUORATE_NODE/installed"
     local pid pids
-    pids=$(pgrep -f '[a]gent (agent --config|watchdog)')
+    pids=$(pgrep -f "[a]gent (${2:-agent|watchdog}) --")
     kill $pids
     for pid in $pids; do eventually test ! -e "/proc/$pid"; done
     eventually curl -sf -o /dev/null "http://192.0.2.1${QUORATE_NODE#h}:8480/readyz"

@@ -115,7 +115,7 @@ def test_scenario(name: str, coordinator: str, monkeypatch: pytest.MonkeyPatch, 
 
 @pytest.mark.timeout(RUN_TIMEOUT_S + 20)
 def test_upgrade_that_skips_the_last_release(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("RELEASE", "d074b9e1")
+    monkeypatch.setenv("RELEASE", "526c6d39")
     run("upgrade_from_the_last_release", "consul")
 
 

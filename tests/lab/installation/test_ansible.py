@@ -27,7 +27,7 @@ from tests.polling import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(1800)]
 
-RELEASE = "526c6d39"
+RELEASE = "d20b7106"
 ALL = set(THREE_HOSTS)
 QUICKLY = ("-e", "quorate_settle_s=5")
 SECRETS = ("peer.key", "monitor.password", "replication.password", "operator.token")

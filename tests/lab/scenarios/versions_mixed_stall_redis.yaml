@@ -5,7 +5,6 @@ about: >-
 engine: redis
 settings: {appendonly: "yes"}
 workload: {wait_for: 1}
-hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1, coordinator_leader: h3}
 group: {durability: sync, vip: 192.0.2.100/24}
 before:
@@ -18,8 +17,8 @@ steps:
   - {after: whole, host: h1, shell: eventually lead_here; eventually quorate status --check}
   - {after: whole, phase: the old version stalls alone, fault: freeze_agent, host: h1}
   - {after: takeover, fault: heal}
-  - {after: whole, host: h2, shell: eventually quorate status --check}
-  - {wait: 0s, phase: all stall under a new agent with the old watchdog, fault: freeze_host, host: [h1, h2, h3]}
+  - {after: whole, host: h2, shell: eventually lead_here; eventually quorate status --check}
+  - {after: whole, phase: all stall under a new agent with the old watchdog, fault: freeze_host, host: [h1, h2, h3]}
   - {wait: 8s, fault: heal}
   - {after: whole, host: h2, shell: eventually lead_here; eventually quorate status --check}
   - {after: whole, phase: the new agent stalls alone, fault: freeze_agent, host: h2}
@@ -32,8 +31,8 @@ steps:
   - {after: whole, phase: the new version is cut off, fault: partition, a: [h2], b: [h1, h3]}
   - {after: takeover, fault: heal}
   - {after: whole, phase: the other hosts are upgraded, host: [h3, h1], shell: install_version this}
-  - {after: whole, host: h1, shell: eventually quorate status --check}
-  - {wait: 0s, phase: all stall after the upgrade, fault: freeze_host, host: [h1, h2, h3]}
+  - {after: whole, host: h1, shell: eventually lead_here; eventually quorate status --check}
+  - {after: whole, phase: all stall after the upgrade, fault: freeze_host, host: [h1, h2, h3]}
   - {wait: 8s, fault: heal}
   - {after: whole, host: h1, shell: "eventually grep service.continued $LAB/h1/agent.log; led_by h1 main"}
 until: whole

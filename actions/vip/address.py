@@ -16,7 +16,7 @@ from actions.base import ActionError, ActionTooLate, Guard, Lifetime
 from actions.vip import interfaces
 from actions.vip.interfaces import Interface, InterfaceAddress, Link
 from actions.vip.link import announce, probe_for_conflict
-from actions.vip.netlink import Netlink, kernel_errors, open_netlink
+from actions.vip.netlink import kernel_errors, open_netlink
 from actions.vip.packets import mac_text
 
 MIN_LIFETIME_S = 1
@@ -79,7 +79,7 @@ class NetlinkVip:
 
     async def renew(self, lifetime: Lifetime) -> bool:
         """Renew the address's lifetime. Return False, and change nothing, if it is not assigned here. Raises ActionError."""
-        async with open_netlink() as netlink:
+        with kernel_errors():
             addresses = self._addresses_on_link()
             if self._own(addresses) is None:
                 self._choose_link()
@@ -88,8 +88,9 @@ class NetlinkVip:
                 return False
             if _displaces_source(own, addresses):
                 interfaces.enable_promote_secondaries(own.index)
-                await netlink.remove_address(own)
-            await self._put(netlink, own.index, addresses, lifetime)
+                async with open_netlink() as netlink:
+                    await netlink.remove_address(own)
+            await self._put(own.index, addresses, lifetime)
             return True
 
     async def announce(self) -> None:
@@ -102,17 +103,18 @@ class NetlinkVip:
         Raises ActionTooLate if the permission has expired in the meantime.
         """
         guard.permit()
-        async with open_netlink() as netlink:
+        with kernel_errors():
             link = self._choose_link()
             addresses = self._addresses_on_link()
             guard.permit()
-            await self._put(netlink, link.index, addresses, lifetime)
+            await self._put(link.index, addresses, lifetime)
         announce(link, self.vip.address.ip)
 
     async def remove(self) -> None:
         """Remove the address from every interface of this host. This needs no permission, because it is always safe."""
         async with open_netlink() as netlink:
-            await self._remove_all(netlink)
+            for assigned in interfaces.assignments_of(self.vip.address.ip):
+                await netlink.remove_address(assigned)
 
     def _choose_link(self) -> Link:
         """Choose the interface, and make sure that the address will not take others with it, such as another group's VIP."""
@@ -129,20 +131,16 @@ class NetlinkVip:
     def _own(self, addresses: list[InterfaceAddress]) -> InterfaceAddress | None:
         return next((assigned for assigned in addresses if assigned.interface == self.vip.local), None)
 
-    async def _put(self, netlink: Netlink, index: int, addresses: list[InterfaceAddress], lifetime: Lifetime) -> None:
+    async def _put(self, index: int, addresses: list[InterfaceAddress], lifetime: Lifetime) -> None:
         """Add or renew the address. Check the deadline again afterwards, and remove the address at once if it was too late."""
         address = self.vip.local
         has_prefix_route = any(other.interface.network == address.network and other.interface.ip != address.ip for other in addresses)
-        await netlink.put_address(index, address, address_lifetime_s(lifetime()), has_prefix_route=has_prefix_route, label=self.vip.label)
+        interfaces.put_address(index, address, address_lifetime_s(lifetime()), has_prefix_route=has_prefix_route, label=self.vip.label)
         try:
             lifetime()
         except ActionTooLate:
-            await self._remove_all(netlink)
+            await self.remove()
             raise
-
-    async def _remove_all(self, netlink: Netlink) -> None:
-        for assigned in interfaces.assignments_of(self.vip.address.ip):
-            await netlink.remove_address(assigned)
 
 
 def _displaces_source(vip: InterfaceAddress, addresses: list[InterfaceAddress]) -> bool:

@@ -1,4 +1,4 @@
-"""This host's network interfaces and their addresses. All functions raise OSError.
+"""This host's network interfaces and their addresses. The functions raise OSError unless they say otherwise.
 
 A host has an interface for each container, and pyroute2 takes a millisecond to decode one, so the requests are encoded here and ask for as
 little as possible. They use netlink, because /sys may belong to another network namespace. The kernel answers them within the system call.
@@ -12,16 +12,19 @@ import struct
 from collections.abc import Iterator
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Interface, IPv6Address, IPv6Interface, ip_interface
+from itertools import starmap
 
 from actions.netlink_messages import pack_attribute, split_attributes
-from actions.vip.kernel_requests import change, dump, get
+from actions.vip.kernel_requests import change, dump, get, rejection
 
 Address = IPv4Address | IPv6Address
 Interface = IPv4Interface | IPv6Interface
 
 _RTM_GETLINK = 18
 _RTM_SETLINK = 19
+_RTM_NEWADDR = 20
 _RTM_GETADDR = 22
+_CREATE_OR_REPLACE = 0x500
 _LINK_HEADER = struct.Struct("=2xHiI4x")
 _ADDRESS_HEADER = struct.Struct("=BBBBI")
 _IFLA_ADDRESS = 1
@@ -35,8 +38,14 @@ _IFF_UP = 0x1
 _IFF_LOWER_UP = 0x10000
 _IFA_ADDRESS = 1
 _IFA_LOCAL = 2
+_IFA_LABEL = 3
+_IFA_CACHEINFO = 6
+_IFA_FLAGS = 8
 _IFA_F_SECONDARY = 0x01
+_IFA_F_NODAD = 0x02
 _IFA_F_DEPRECATED = 0x20
+_IFA_F_NOPREFIXROUTE = 0x200
+_FOREVER_S = 0xFFFFFFFF
 _GLOBAL_SCOPE = 0
 
 
@@ -98,6 +107,27 @@ def addresses_on(index: int, version: int) -> list[InterfaceAddress]:
 def assignments_of(address: Address) -> list[InterfaceAddress]:
     """Return where the address is assigned, on any interface and with any prefix."""
     return [_parse_address(header, packed) for header, packed in _address_entries(address.version) if packed == address.packed]
+
+
+def put_address(index: int, interface: Interface, valid_s: int | None, *, has_prefix_route: bool, label: str | None = None) -> None:
+    """Add the address, or renew its lifetime. An existing address keeps its label. Raises ActionError.
+
+    The address is deprecated from the start, so that outgoing IPv6 connections use the host's own address. If the host `has_prefix_route`
+    to the network, an IPv6 address adds none: the host's route would get the lifetime, and disappear with the VIP. Duplicate address
+    detection would make the address unusable for a second or two, and is disabled because quorate has already probed.
+    """
+    lifetimes = struct.pack("=II8x", 0, _FOREVER_S if valid_s is None else valid_s)
+    attributes = {_IFA_LOCAL: interface.ip.packed, _IFA_ADDRESS: interface.ip.packed, _IFA_CACHEINFO: lifetimes}
+    if interface.version == 6:
+        attributes[_IFA_FLAGS] = struct.pack("=I", _IFA_F_NODAD | (_IFA_F_NOPREFIXROUTE if has_prefix_route else 0))
+    elif label is not None:
+        attributes[_IFA_LABEL] = label.encode() + b"\0"
+    family = socket.AF_INET if interface.version == 4 else socket.AF_INET6
+    header = _ADDRESS_HEADER.pack(family, interface.network.prefixlen, 0, _GLOBAL_SCOPE, index)
+    try:
+        change(socket.NETLINK_ROUTE, _RTM_NEWADDR, header + b"".join(starmap(pack_attribute, attributes.items())), _CREATE_OR_REPLACE)
+    except OSError as error:
+        raise rejection(error.errno, error.strerror or str(error)) from None
 
 
 def enable_promote_secondaries(index: int) -> None:

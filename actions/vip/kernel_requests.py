@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import socket
 from collections.abc import Iterator
 
+from actions.base import ActionError
 from actions.netlink_messages import DONE, DUMP, ERROR, error_number, pack_message, split_messages
 
 TIMEOUT_S = 2.0
@@ -30,9 +32,14 @@ def get(protocol: int, kind: int, request: bytes) -> bytes:
     return next(_replies(protocol, pack_message(kind, 0, 1, request)))
 
 
-def change(protocol: int, kind: int, request: bytes) -> None:
+def change(protocol: int, kind: int, request: bytes, flags: int = 0) -> None:
     """Send a request, and wait for its acknowledgement."""
-    next(_replies(protocol, pack_message(kind, _ACKNOWLEDGE, 1, request)), None)
+    next(_replies(protocol, pack_message(kind, _ACKNOWLEDGE | flags, 1, request)), None)
+
+
+def rejection(number: int | None, reason: str | None) -> ActionError:
+    hint = " (CAP_NET_ADMIN is required)" if number == errno.EPERM else ""
+    return ActionError(f"the kernel rejected the netlink request: {reason}{hint}")
 
 
 def _replies(protocol: int, message: bytes, *, is_strict: bool = False) -> Iterator[bytes]:

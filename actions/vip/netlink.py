@@ -1,11 +1,6 @@
-"""Add (with a lifetime) and remove this host's addresses and a VIP's routes, through rtnetlink (pyroute2).
+"""Remove this host's addresses, and add and remove a VIP's routes, through rtnetlink (pyroute2).
 
 pyroute2 costs 10 MB and 0.2 s to import, so this module is imported only on a node that manages a VIP.
-
-These pitfalls were all reproduced. Adding an IPv6 address with a lifetime gives that lifetime to the host's own route for the same prefix,
-which then disappears with the VIP, so the VIP adds no prefix route if the host has one. `replace` adds a missing address, for both IPv4 and
-IPv6, so a renewal checks first. IPv6 duplicate address detection makes an address unusable for a second or two; quorate has already probed,
-so it is disabled.
 
 A route is removed with its preferred source only in IPv4's main table. In any other table it stays, and an IPv6 route loses its source and
 stays too. The code that added a route therefore removes it. An IPv6 route also gets a lifetime, after which the kernel removes it within
@@ -25,17 +20,15 @@ from socket import AF_INET, AF_INET6
 from pyroute2 import AsyncIPRoute, NetlinkError
 
 from actions.base import ActionError, ActionTimeout
-from actions.vip.interfaces import Interface, InterfaceAddress
+from actions.vip.interfaces import InterfaceAddress
+from actions.vip.kernel_requests import rejection
 
 TIMEOUT_S = 0.5
 """A netlink request takes less than a millisecond, unless the kernel is removing network namespaces, as when containers exit.
 
 All requests then wait, and the leader retries at its next poll.
 """
-FOREVER_S = 0xFFFFFFFF
 
-_NODAD = 0x02
-_NO_PREFIX_ROUTE = 0x200
 _NO_SUCH_ADDRESS = 99
 _NO_SUCH_ROUTE = 3
 _EXISTS = 17
@@ -60,28 +53,6 @@ class Netlink:
 
     def __init__(self, route: AsyncIPRoute) -> None:
         self._route = route
-
-    async def put_address(
-        self, index: int, interface: Interface, valid_s: int | None, *, has_prefix_route: bool, label: str | None = None
-    ) -> None:
-        """Add the address, or renew its lifetime. `has_prefix_route` means that the host already has a route to its network.
-
-        The address is deprecated from the start, so that outgoing IPv6 connections use the host's own address. An existing address keeps
-        its label.
-        """
-        label_attribute = {"label": label} if label is not None and interface.version == 4 else {}
-        flags = (_NODAD | (_NO_PREFIX_ROUTE if has_prefix_route else 0)) if interface.version == 6 else 0
-        lifetime_s = FOREVER_S if valid_s is None else valid_s
-        await self._route.addr(
-            "replace",
-            index=index,
-            address=str(interface.ip),
-            prefixlen=interface.network.prefixlen,
-            flags=flags,
-            preferred_lft=0,
-            valid_lft=lifetime_s,
-            **label_attribute,
-        )
 
     async def remove_address(self, assigned: InterfaceAddress) -> None:
         """Remove the address. It is not an error if it is already gone."""
@@ -137,8 +108,7 @@ def kernel_errors() -> Iterator[None]:
     except TimeoutError:
         raise ActionTimeout(f"the kernel did not reply to a netlink request within {TIMEOUT_S:g} s") from None
     except NetlinkError as error:
-        hint = " (CAP_NET_ADMIN is required)" if error.code == 1 else ""
-        raise ActionError(f"the kernel rejected the netlink request: {error.args[1]}{hint}") from None
+        raise rejection(error.code, error.args[1]) from None
     except OSError as error:
         raise ActionError(f"cannot query the kernel for addresses: {error.strerror or error}") from None
 

@@ -8,7 +8,7 @@ from socket import if_nametoindex
 import pytest
 
 from actions.base import ActionError
-from actions.vip.interfaces import assignments_of
+from actions.vip.interfaces import assignments_of, put_address
 from actions.vip.netlink import open_netlink
 from tests.unit.actions.netns import ip, veth_pair
 
@@ -26,7 +26,7 @@ def network() -> Iterator[None]:
 async def test_address_lifetime_counts_down_and_removal_is_idempotent() -> None:
     async with open_netlink() as kernel:
         near = if_nametoindex("near")
-        await kernel.put_address(near, VIP6, 7, has_prefix_route=True)
+        put_address(near, VIP6, 7, has_prefix_route=True)
         (assigned,) = assignments_of(VIP6.ip)
         assert re.search(r"valid_lft [67]sec", ip("addr", "show", "to", str(VIP6.ip)))
         await kernel.remove_address(assigned)
@@ -34,16 +34,14 @@ async def test_address_lifetime_counts_down_and_removal_is_idempotent() -> None:
         assert assignments_of(VIP6.ip) == []
 
 
-async def test_existing_prefix_route_does_not_get_a_lifetime() -> None:
-    async with open_netlink() as kernel:
-        near = if_nametoindex("near")
-        await kernel.put_address(near, VIP6, 7, has_prefix_route=True)
-        assert "expires" not in ip("-6", "route")
-        await kernel.put_address(near, ip_interface("2001:db8:1::64/64"), 7, has_prefix_route=False)
+def test_existing_prefix_route_does_not_get_a_lifetime() -> None:
+    near = if_nametoindex("near")
+    put_address(near, VIP6, 7, has_prefix_route=True)
+    assert "expires" not in ip("-6", "route")
+    put_address(near, ip_interface("2001:db8:1::64/64"), 7, has_prefix_route=False)
     assert "2001:db8:1::/64" in ip("-6", "route")
 
 
-async def test_kernel_error_becomes_a_one_line_message() -> None:
+def test_kernel_error_becomes_a_one_line_message() -> None:
     with pytest.raises(ActionError, match=r"netlink request: No such device$"):
-        async with open_netlink() as kernel:
-            await kernel.put_address(99, VIP6, 7, has_prefix_route=True)
+        put_address(99, VIP6, 7, has_prefix_route=True)

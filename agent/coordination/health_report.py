@@ -12,6 +12,7 @@ from dataclasses import dataclass, field, replace
 from agent.coordination.coordinator import Snapshot
 from agent.coordination.values import decode
 from agent.toolkit.instant import Instant, observer_elapsed_s
+from agent.toolkit.values import frequent_value
 from checks.base import Status
 
 KEY_PREFIX = "_checks/"
@@ -28,7 +29,7 @@ def health_report_key(node: str) -> str:
     return f"{KEY_PREFIX}{node}"
 
 
-@dataclass(frozen=True, slots=True)
+@frequent_value
 class ReportedCheck:
     """A node's result for one check or component. `for_s` is how long it has had this status."""
 

@@ -13,7 +13,7 @@ from agent.coordination.values import DECODE_CACHE_SIZE
 from agent.decision.findings import Source, caution_of, fault
 from agent.decision.lease import member_key
 from agent.decision.transaction import Operation, Verb
-from agent.decision.view import MemberView, VipView
+from agent.decision.view import MemberView
 from agent.toolkit.codec import CodecError, dumps, from_json, loads, to_json
 from agent.toolkit.instant import Instant
 
@@ -87,11 +87,10 @@ def decode_heartbeat(node: str, value: bytes) -> Heartbeat | None:
         stored = loads(dict[str, object], value)
         extras = from_json(_Extras, stored)
         published = {field.name: stored[key] for field, key in _PUBLISHED if key in stored}
-        member = from_json(MemberView, {"name": node, "heartbeat_at": _UNKNOWN_TIME, **published})
+        vips = [{"name": vip.name, "present": vip.present, "conflicting_mac": vip.rival, "sentence": vip.sentence} for vip in extras.routes]
+        member = from_json(MemberView, {"name": node, "heartbeat_at": _UNKNOWN_TIME, "vips": vips, **published})
     except CodecError:
         return None
     if extras.caution and not member.findings:
         member = replace(member, findings=(fault(Source.SERVER, "warning", extras.caution),))
-    if extras.routes:
-        member = replace(member, vips=tuple(VipView(vip.name, vip.present, vip.rival, sentence=vip.sentence) for vip in extras.routes))
     return Heartbeat(extras.beat, member, extras.standing, extras.host)

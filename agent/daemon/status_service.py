@@ -181,14 +181,17 @@ class StatusService:
         view = loop.fresh_view()
         report = state_report(loop.view, decision)
         status = build_group_status(view, decision.situation.value, report, rule, decision.forecast.blocking, now)
-        blockers = tuple(dict.fromkeys(reason.blocker.value for reason in decision.forecast.reasons))
-        reasons = reason_statuses(decision.forecast.reasons)
-        members = tuple(self._with_known_heartbeat_age(member, now) for member in status.members)
-        sync_wait = sync_wait_status(decision.sync_wait, now)
-        restart = loop.context.runtime_state.restart_reason
-        full_status = replace(status, members=members, blockers=blockers, reasons=reasons, sync_wait=sync_wait, restart_wanted=restart)
-        full_status = replace(full_status, in_container=self._parts.in_container)
-        full_status = with_client_route(replace(full_status, findings=(*results, *status.findings)), view, now)
+        full_status = replace(
+            status,
+            members=tuple(self._with_known_heartbeat_age(member, now) for member in status.members),
+            blockers=tuple(dict.fromkeys(reason.blocker.value for reason in decision.forecast.reasons)),
+            reasons=reason_statuses(decision.forecast.reasons),
+            sync_wait=sync_wait_status(decision.sync_wait, now),
+            restart_wanted=loop.context.runtime_state.restart_reason,
+            in_container=self._parts.in_container,
+            findings=(*results, *status.findings),
+        )
+        full_status = with_client_route(full_status, view, now)
         watch = self._parts.watches.setdefault(name, GroupWatch())
         watch.observe(view, decision.sync_wait, now, self._parts.clock.wall_s())
         wall_s = self._parts.clock.wall_s()

@@ -19,6 +19,7 @@ from agent.decision.preconditions import PreconditionReport
 from agent.decision.promise import Promise
 from agent.decision.transaction import Entry
 from agent.toolkit.instant import Instant, has_passed
+from agent.toolkit.values import field_names, frequent_value
 
 # ------------------------------------------------------------------ this node
 
@@ -151,7 +152,7 @@ class NamedFile:
     """Whether a client can be rejected for lack of an entry."""
 
 
-@dataclass(frozen=True, slots=True)
+@frequent_value
 class Inventory:
     """Server objects and settings that replication does not copy, for comparing members. Rules read only `data_format`."""
 
@@ -219,7 +220,7 @@ class RebuildProgress:
     total_bytes: int = 0
 
 
-@dataclass(frozen=True, slots=True)
+@frequent_value
 class ServiceView:
     """The state of the local service. For a service that is down, it has what can be read from its files."""
 
@@ -417,7 +418,7 @@ class LastHookRun:
     role: HookRole
 
 
-@dataclass(frozen=True, slots=True)
+@frequent_value
 class CoordinationView:
     """This node's connection to the coordinator. `last_read_at` is the time of the last complete read."""
 
@@ -482,7 +483,7 @@ class ReceiptView:
     receipt: Receipt
 
 
-@dataclass(frozen=True, slots=True)
+@frequent_value
 class MemberView:
     """A node of the group, as its last heartbeat describes it. `heartbeat_at` is when this node last saw that heartbeat change."""
 
@@ -582,7 +583,7 @@ class MemberView:
     """When that outage began, by its own wall clock. Only its next agent process reads this."""
 
 
-PUBLISHED_SERVICE_FIELDS = tuple(name for name in ServiceView.__slots__ if name in MemberView.__slots__)
+PUBLISHED_SERVICE_FIELDS = tuple(name for name in field_names(ServiceView) if name in field_names(MemberView))
 """The fields that a node copies from its service to its heartbeat. Give a field the same name in both classes to publish it."""
 
 
@@ -669,7 +670,7 @@ class Outcome:
     failures: int = 0
 
 
-@dataclass(frozen=True, slots=True)
+@frequent_value
 class View:
     """The snapshot on which one decision is based."""
 

@@ -13,6 +13,7 @@ from agent.coordination.reading import GroupReading
 from agent.decision.lease import LeaseRecord
 from agent.decision.view import PUBLISHED_SERVICE_FIELDS, LeaseView, MemberView, Replica, ServiceState, ServiceView
 from agent.toolkit.instant import observer_elapsed_s
+from agent.toolkit.values import field_names
 
 VOLATILE_FIELDS = frozenset(
     {
@@ -28,9 +29,9 @@ VOLATILE_FIELDS = frozenset(
 """The fields of `ServiceView` and `MemberView` that can wait for the next decision and heartbeat. A change of any other field cannot."""
 _RENEWED_FIELDS = frozenset({"sequence", "nonce", "wrote_to", "acknowledged", "required"})
 
-_stable_lease_fields = attrgetter(*(name for name in LeaseRecord.__slots__ if name not in _RENEWED_FIELDS))
-_stable_member_fields = attrgetter(*(name for name in MemberView.__slots__ if name not in VOLATILE_FIELDS))
-_stable_service_fields = attrgetter(*(name for name in ServiceView.__slots__ if name not in VOLATILE_FIELDS))
+_stable_lease_fields = attrgetter(*(name for name in field_names(LeaseRecord) if name not in _RENEWED_FIELDS))
+_stable_member_fields = attrgetter(*(name for name in field_names(MemberView) if name not in VOLATILE_FIELDS))
+_stable_service_fields = attrgetter(*(name for name in field_names(ServiceView) if name not in VOLATILE_FIELDS))
 _stable_published_fields = attrgetter(*(name for name in PUBLISHED_SERVICE_FIELDS if name not in VOLATILE_FIELDS))
 
 # ------------------------------------------------------------------ coordinator readings

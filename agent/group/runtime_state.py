@@ -532,14 +532,20 @@ class GroupRuntimeState:
         service = self.service
         duplicate_warning = self.duplicate_names(now).get(self.node, "")
         record = self.reading.lease.record if self.reading is not None else None
-        cause, refusal = write_refusal(service, self.sync_wait)
         others = () if self.reading is None else (member for name, member in self.reading.members.items() if name != self.node)
         shutdown_message = "" if self.shutdown_since is None else "shutting down"
         data_problem = service.pending_restore or self.outdated_data
         report = self._unrecorded_leader_report()
         copied = {name: getattr(service, name) for name in PUBLISHED_SERVICE_FIELDS}
-        return replace(
-            MemberView(self.node, now, self.incarnation, **copied),
+        copied["refusal_cause"], copied["write_refusal"] = write_refusal(service, self.sync_wait)
+        copied["unknown_replicas"] = self._unknown_replicas(now)
+        copied["inventory"] = for_heartbeat(service.inventory, others)
+        copied["findings"] = (*self.route_faults(), *service.findings, *([STARTING] if self.is_agent_starting else []))
+        return MemberView(
+            self.node,
+            now,
+            self.incarnation,
+            **copied,
             problem=duplicate_warning or shutdown_message or data_problem or service.unhealthy_reason or self._fencing_problem(),
             outdated_data=self.outdated_data,
             paused_epoch=record.epoch if record is not None and record.paused else None,
@@ -552,9 +558,6 @@ class GroupRuntimeState:
             leader_required=None if report is None else report.required,
             highest_epoch=0 if self.is_foreign_store else self.highest_seen.epoch,  # marks from another store are meaningless here
             highest_sequence=0 if self.is_foreign_store else self.highest_seen.sequence,
-            write_refusal=refusal,
-            refusal_cause=cause,
-            unknown_replicas=self._unknown_replicas(now),
             has_duplicate_name=bool(duplicate_warning),
             version=__version__,
             preconditions=self.preconditions,
@@ -569,11 +572,9 @@ class GroupRuntimeState:
             downtime_s=self.downtime_s(now),
             outage_start_wall_s=self.outage_start_wall_s(),
             last_error=last_error(self.failure, service, next(iter(self.coordinator_errors.values()), "")),
-            inventory=for_heartbeat(service.inventory, others),
             reads_recent_history=True,
             reads_required=True,
             is_position_uncertain=service.is_reloaded and not service.is_position_final,
-            findings=(*self.route_faults(), *service.findings, *([STARTING] if self.is_agent_starting else [])),
         )
 
     def _unknown_replicas(self, now: Instant) -> tuple[str, ...]:

@@ -46,7 +46,7 @@ def cloudspace_of(facts: Facts | None, *, is_fresh: bool) -> ReportedCloudspace 
 
     If the facts are stale, the result has the cluster's name, region and pools, but no node count.
     """
-    if not isinstance(facts, Cloudspace):
+    if not hasattr(facts, "pools") or not isinstance(facts, Cloudspace):  # the second test is slow
         return None
     available = getattr(facts, "available_nodes", None) if is_fresh else None
     pools = tuple(ReportedPool(pool.name, _compared_settings(pool)) for pool in facts.pools[:MAX_POOLS])

@@ -34,8 +34,9 @@ from agent.reporting.status import (
 )
 from agent.toolkit.instant import Instant, observer_elapsed_s, remaining_s
 from agent.toolkit.text import format_lsn
+from agent.toolkit.values import field_names
 
-_COPIED_FIELDS = tuple(name for name in MemberStatus.__slots__ if name in MemberView.__slots__)
+_COPIED_FIELDS = tuple(name for name in field_names(MemberStatus) if name in field_names(MemberView))
 """A reachable member's status has these from its heartbeat, unless `_member` gives them another value."""
 
 

@@ -25,6 +25,7 @@ from agent.reporting.job_status import JobsStatus
 from agent.reporting.traffic_status import TrafficStatus
 from agent.toolkit.errors import QuorateError
 from agent.toolkit.units import format_elapsed
+from agent.toolkit.values import frequent_value
 from checks.measuring import Description, Sample
 
 
@@ -220,7 +221,7 @@ class CoordinationStatus:
     answered_age_s: float | None
 
 
-@dataclass(frozen=True, slots=True)
+@frequent_value
 class CheckStatus:
     """One check, after its `rise` and `fall` thresholds are applied. `level` and `status` are values of the enums in checks.base."""
 
@@ -276,7 +277,7 @@ class VipStatus:
     sentence: str
 
 
-@dataclass(frozen=True, slots=True)
+@frequent_value
 class MemberStatus:
     """A node of the group. `problem` is one sentence on why it is not healthy, and is empty if it is."""
 
@@ -502,7 +503,7 @@ class ReadinessStatus:
     sentence: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@frequent_value
 class GroupStatus:
     """One failover group as this node sees it."""
 

@@ -209,6 +209,8 @@ def _generic_reader(origin: Any, arguments: tuple[Any, ...]) -> Reader:
         reader = _reader(arguments[0])
         return lambda raw: frozenset(_read_items(reader, raw))
     if isinstance(origin, type) and issubclass(origin, Mapping):
+        if arguments == (str, object):  # every JSON object is one already
+            return lambda raw: dict(raw) if isinstance(raw, dict) else _read_mapping(str, object, raw)
         return lambda raw: _read_mapping(arguments[0], arguments[1], raw)
     raise CodecError(f"{origin} is not a supported type")
 
@@ -272,9 +274,8 @@ def _read_dataclass(kind: Any, raw: object) -> Any:
         raise _Mismatch(f"{_format_value(raw)} is not a valid {kind.__name__}")
     kind = _class_of(kind, raw)
     values: dict[str, Any] = {}
-    keys = _stored_keys(kind)
-    for name, (reader, is_required) in _field_readers(kind).items():
-        if (key := keys[name]) in raw:
+    for name, key, reader, is_required in _field_readers(kind):
+        if key in raw:
             try:
                 values[name] = reader(raw[key])
             except _Mismatch as mismatch:
@@ -313,13 +314,14 @@ def _stored_keys(kind: Any) -> Mapping[str, str]:
 
 
 @cache
-def _field_readers(kind: Any) -> Mapping[str, tuple[Reader, bool]]:
-    """Return the reader of each field, and whether the field is required."""
+def _field_readers(kind: Any) -> tuple[tuple[str, str, Reader, bool], ...]:
+    """Return the name, the key and the reader of each field, and whether the field is required."""
     hints = typing.get_type_hints(kind, include_extras=True)
-    return {
-        field.name: (_reader(hints[field.name]), field.default is dataclasses.MISSING and field.default_factory is dataclasses.MISSING)
+    keys = _stored_keys(kind)
+    return tuple(
+        (field.name, keys[field.name], _reader(hints[field.name]), field.default is field.default_factory is dataclasses.MISSING)
         for field in dataclasses.fields(kind)
-    }
+    )
 
 
 def _enum_reader(kind: type[Enum]) -> Reader:

@@ -6,12 +6,12 @@ lease expires as soon as either says so, and an observer waits until both do. Pu
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from agent.toolkit.values import frequent_value
 
 NANOSECONDS = 1_000_000_000
 
 
-@dataclass(frozen=True, slots=True)
+@frequent_value
 class Instant:
     """A point in time: nanoseconds of CLOCK_BOOTTIME and of CLOCK_MONOTONIC_RAW, of one boot of one machine."""
 

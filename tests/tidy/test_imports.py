@@ -80,7 +80,8 @@ systems), because it would then test something else.
 """
 
 LAYERS = (
-    Layer("agent.toolkit.instant", PURE),
+    Layer("agent.toolkit.values", PURE),
+    Layer("agent.toolkit.instant", PURE, ("agent.toolkit.values",)),
     Layer("agent.toolkit.errors", PURE, ("agent.toolkit.security.masking",)),
     Layer("agent.decision.transaction", PURE),
     Layer("agent.coordination.coordinator", PURE, ("agent.decision.transaction",)),
@@ -89,7 +90,7 @@ LAYERS = (
     Layer("agent.decision.promise", PURE, ("agent.toolkit.instant", "agent.decision.lease_record")),
     Layer("agent.decision.failsafe", PURE, CORE),
     Layer("agent.monitoring.rise_fall", PURE, ("checks.base", "agent.toolkit.instant")),
-    Layer("agent.decision", PURE, (*CORE, "agent.toolkit.text")),
+    Layer("agent.decision", PURE, (*CORE, "agent.toolkit.text", "agent.toolkit.values")),
     Layer("agent.toolkit.latencies", PURE),
     Layer("agent.policies", PURE, ("agent.toolkit.instant", "agent.toolkit.latencies", "agent.toolkit.text")),
     Layer("agent.engines.rules", PURE, ENGINE_RULES),

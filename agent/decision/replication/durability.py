@@ -309,6 +309,8 @@ def with_signs_of_life(previous: ServiceView, current: ServiceView, now: Instant
     """
     if current.state in UNRESPONSIVE_STATES:
         return replace(current, replicas=previous.replicas)
+    if not current.replicas:
+        return current
     had_replica_info = previous.state is ServiceState.PRIMARY or bool(previous.replicas)
     return replace(
         current,

@@ -175,12 +175,19 @@ class RedisReader:
         if entry is not None:
             self._aof.record_position(facts, entry.timeline)
         members = await members_at((replica.address for replica in facts.replicas), self._nodes)
-        view = replace(self._view_of(facts, files, members), replica_peers=await self._replica_connections.peers(facts, timeout_s))
+        view = self._view_of(facts, files, members)
+        peers = await self._replica_connections.peers(facts, timeout_s)
         unhealthy_reason = await self._acl_probe.denied_command(process, timeout_s) or sync_problem
         cause, refusal = await write_refusal(self._connection.execute, facts, timeout_s, was_refusing=self._is_refusing, info_s=info_s)
         self._is_refusing = bool(refusal)
-        view = replace(view, last_write_wall_s=self._last_received_wall_s(process, facts))
-        return replace(view, unhealthy_reason=unhealthy_reason, write_refusal=refusal, refusal_cause=cause)
+        return replace(
+            view,
+            replica_peers=peers,
+            last_write_wall_s=self._last_received_wall_s(process, facts),
+            unhealthy_reason=unhealthy_reason,
+            write_refusal=refusal,
+            refusal_cause=cause,
+        )
 
     def _last_received_wall_s(self, process: Process, facts: RedisFacts) -> float | None:
         """Return when this replica last received data from its primary, in whole seconds. Redis reports that only while the link is up."""

@@ -121,7 +121,7 @@ class ServiceAdapter:
             await self._container.poll()
         try:
             self._require_access()
-            is_running = await self._is_running(timeout_s)
+            is_running = self._is_child_running() or await self._is_running(timeout_s)
         except DiskStalled as error:
             return ServiceView(ServiceState.UNKNOWN, position=FIXED_POSITION, sealed=True, sentence=str(error))
         except NoProcessAccess as error:
@@ -167,6 +167,10 @@ class ServiceAdapter:
         """A unit or container is found by its cgroup, which needs no access to its processes."""
         if self.guarded_as is TargetKind.FOLDER:
             require_access(self.owner_uid)
+
+    def _is_child_running(self) -> bool:
+        """A service that runs everywhere is never fenced. While this agent's own child runs it, a poll need not scan all processes."""
+        return self._is_everywhere and any(child.pid == self._main_pid and child.poll() is None for child in self._children)
 
     async def _is_running(self, timeout_s: float = 0.0) -> bool:
         if self._target is None or await self._pids(timeout_s):

@@ -80,7 +80,7 @@ from agent.reporting.takeover import (
     takeover_from,
     unreported_takeover,
 )
-from agent.reporting.write_availability import WriteAvailability
+from agent.reporting.write_availability import WriteAvailability, awaits_standby
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import QuorateError
 from agent.toolkit.instant import NANOSECONDS, Instant, observer_elapsed_s
@@ -134,6 +134,13 @@ class CompletedPromotion:
     entry: HistoryEntry | None = None
     """Its history entry without the times, once a view has shown the service as the primary."""
     is_announced: bool = False
+    lacked_standby_at: Instant | None = None
+    """The time of the last poll, if it has shown that commits wait for a standby."""
+
+    def served_at(self, renew_s: float, now: Instant) -> Instant:
+        """Estimate when the service that is seen `now` began. A standby connects between two polls, which are half a period apart."""
+        unobserved_s = 0.0 if self.lacked_standby_at is None else observer_elapsed_s(self.lacked_standby_at, now)
+        return now.after(-min(unobserved_s, renew_s / 2) / 2)
 
 
 class GroupReporter:
@@ -428,6 +435,8 @@ class GroupReporter:
         is_served = bool(service.accepts_writes) and service.node == view.node
         if is_over or is_served:
             self._promoted = None
+        end = promoted.served_at(view.group.renew_s, now) if is_served else now
+        promoted.lacked_standby_at = view.service.polled_at if awaits_standby(view) else None
         if promoted.entry is None and view.service.state is not ServiceState.PRIMARY:
             return
         is_overdue = not promoted.is_announced and observer_elapsed_s(promoted.ended, now) >= SERVICE_WAIT_S
@@ -435,7 +444,7 @@ class GroupReporter:
         if promoted.entry is not None and not is_due:
             return
         has_ended_earlier = promoted.is_inherited and is_served
-        start, end = (service.last_outage if has_ended_earlier else None) or (downtime_start(promoted.takeover, service), now)
+        start, end = (service.last_outage if has_ended_earlier else None) or (downtime_start(promoted.takeover, service), end)
         promoted.entry = promoted.entry or self._count_leader_change(promoted, view, start)
         duration_s = max(0.0, observer_elapsed_s(start, end))
         wall_s = self._clock.wall_s() - observer_elapsed_s(end, now)

@@ -147,11 +147,16 @@ def observe_service(view: View, writes: WriteObservation, previous: WriteAvailab
     if not writes.accepts_writes or member is None or record is None or record.paused or not is_fresh(member, view.group.renew_s, now):
         return writes
     if member.name == view.node and previous is not None and previous.accepts_writes is False:
-        awaited = set(view.service.sync_names) & {*view.group.members, NO_STANDBY}
-        if awaited and not any(replica.streaming and replica.name in awaited for replica in view.service.replicas):
+        if awaits_standby(view):
             return WriteObservation(member.name, now, "commits wait for a synchronous standby", accepts_writes=False)
         writes = replace(writes, at=now)  # the VIP may be newer than the last poll
     return through_vips(writes, member.vips, member.endpoints, previous)
+
+
+def awaits_standby(view: View) -> bool:
+    """Return whether the commits of the local primary wait for a standby that is not streaming."""
+    awaited = set(view.service.sync_names) & {*view.group.members, NO_STANDBY}
+    return bool(awaited) and not any(replica.streaming and replica.name in awaited for replica in view.service.replicas)
 
 
 def through_vips(

@@ -1,3 +1,3 @@
 """quorate's agent: observe, share, decide, act, report. See agent/README.md."""
 
-__version__ = "0.5.0"
+__version__ = "0.6.0"

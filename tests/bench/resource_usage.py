@@ -44,6 +44,8 @@ from tests.servers.postgres import find_bin_dir
 CHECKS = 50
 EVERY_S = 5
 BUDGET_MB = 135
+"""For an agent and its worker with CHECKS checks."""
+FURTHER_CHECK_MB = 0.05
 """PSS of an agent and its check workers together."""
 REQUESTS = 15
 WARM_UP_S = 20
@@ -202,8 +204,9 @@ def main() -> int:
             return 1
     enter_namespace()
     highest_mb = asyncio.run(run(options.checks, [release.THIS_CHECKOUT, *options.beside], has_peers=options.peers))
-    sys.stdout.write(f"highest PSS: {highest_mb:.1f} MB (budget: {BUDGET_MB} MB)\n")
-    return int(highest_mb > BUDGET_MB)
+    budget_mb = BUDGET_MB + FURTHER_CHECK_MB * max(0, options.checks - CHECKS)
+    sys.stdout.write(f"highest PSS: {highest_mb:.1f} MB (budget: {budget_mb:g} MB)\n")
+    return int(highest_mb > budget_mb)
 
 
 if __name__ == "__main__":

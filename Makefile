@@ -79,6 +79,7 @@ check: install  ## run ruff, mypy and the checks of style, imports and generated
 	@$(VENV)/quorate config schema | diff -u config/schema.json - || { echo "check: config/schema.json is out of date; regenerate it with $(VENV)/quorate config schema > config/schema.json" >&2; exit 1; }
 	@$(VENV)/python -m tests.tidy.code_size
 	@$(PYTEST) -q tests/tidy
+	@errors=$$($(PYTEST) -qq --collect-only) || { echo "$$errors" | tail -40; exit 1; }  # no quicker tier imports the extended tests
 
 docs:  ## build the manual as a site in build/site; a broken link is an error
 	@$(PYTHON) -m venv build/docs-venv

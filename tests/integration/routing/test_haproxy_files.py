@@ -22,7 +22,8 @@ import dns.rdatatype
 import dns.rrset
 import pytest
 
-from agent.setup.compose.group import Adoption, haproxy_configuration
+from agent.setup.compose.group import Adoption
+from agent.setup.compose.proxy import haproxy_configuration
 from tests.plugins.left_out import require_part
 from tests.polling import WAIT_LIMIT_S, eventually
 from tests.servers.kubernetes import manifests
@@ -35,11 +36,14 @@ ROOT = Path(__file__).parents[3]
 ADDRESSES = ("192.0.2.11", "192.0.2.12", "192.0.2.13")
 PRIMARY = ADDRESSES[1]
 KUBERNETES = "config/kubernetes/haproxy.yaml"
+SWARM = "config/examples/swarm-failover/haproxy.cfg"
+ADOPTION = Adoption("db", "postgres", 5432, 999, 999, "/pg", "/pg", "", "192.0.2", has_sidecars=False)
 FILES = {
     "config/compose/haproxy.cfg": (ROOT / "config/compose/haproxy.cfg").read_text(),
     "config/examples/proxies/haproxy.cfg": (ROOT / "config/examples/proxies/haproxy.cfg").read_text(),
     KUBERNETES: manifests("haproxy.yaml")[0]["data"]["haproxy.cfg"],
-    "agent/setup/compose/group.py": haproxy_configuration(Adoption("db", "postgres", 5432, 999, 999, "/pg", "/pg", "", "192.0.2")),
+    SWARM: re.sub(r"pg-host(\d):", lambda host: f"pg-{int(host[1]) - 1}:", (ROOT / SWARM).read_text()),
+    "agent/setup/compose/proxy.py": haproxy_configuration(ADOPTION),
 }
 DEFAULT_HOLD_S = 30
 """For this long, HAProxy keeps an address by default after DNS has stopped confirming it."""
@@ -99,7 +103,8 @@ class Proxy:
         stack.enter_context(serving(self.names))
         self._endpoint = (address, int(re.findall(r"bind :(\d+)", text)[0]))
         process = stack.enter_context(OneProcess("haproxy"))
-        (process.directory / "haproxy.cfg").write_text(text.replace("bind :", f"bind {address}:"))
+        text = re.sub(r"bind /\S+", f"bind {process.directory}/socket", text.replace("bind :", f"bind {address}:"))
+        (process.directory / "haproxy.cfg").write_text(text)
         (process.directory / "resolv.conf").write_text(f"nameserver {address}\n")
         script = 'mount --bind "$1/resolv.conf" /etc/resolv.conf; NET=192.0.2 NAMESPACE=default exec "$0" -db -f "$1/haproxy.cfg"'
         process.run("unshare", "--mount", "sh", "-ec", script, require_part("HAProxy"), process.directory)
@@ -137,13 +142,13 @@ def stack() -> Iterator[ExitStack]:
         yield stack
 
 
-def test_these_are_all_the_configurations_and_only_one_uses_dns() -> None:
+def test_these_are_all_the_configurations_and_only_two_use_dns() -> None:
     def files_with(pattern: str) -> set[str]:
         command = ["grep", "-rlIE", pattern, "agent", "actions", "alerts", "config", "docs", "README.md"]
         return set(subprocess.run(command, check=True, cwd=ROOT, capture_output=True, text=True, timeout=240).stdout.split())
 
     assert files_with(r"option httpchk") == set(FILES)
-    assert files_with(r"^\s*resolvers \w+$") == {KUBERNETES}
+    assert files_with(r"^\s*resolvers \w+$") == {KUBERNETES, SWARM}
 
 
 @pytest.mark.parametrize("file", FILES)
@@ -158,12 +163,13 @@ def test_the_first_clients_of_a_new_proxy_reach_no_standby(stack: ExitStack, fil
     eventually(reaches_the_primary)
 
 
-def test_clients_keep_the_primary_while_names_fail_and_when_a_standby_returns(stack: ExitStack) -> None:
+@pytest.mark.parametrize("file", [KUBERNETES, SWARM])
+def test_clients_keep_the_primary_while_names_fail_and_when_a_standby_returns(stack: ExitStack, file: str) -> None:
     """Each case has its own proxy, so that they share the wait."""
     failures = ("silence", "SERVFAIL", "REFUSED", "NXDOMAIN")
     cases = (*failures, "pod is lost", "pod was never there")
     missing = {"pod was never there": "pg-0"}
-    proxies = {case: Proxy(stack, FILES[KUBERNETES], f"127.0.0.{2 + number}", missing.get(case, "")) for number, case in enumerate(cases)}
+    proxies = {case: Proxy(stack, FILES[file], f"127.0.0.{2 + number}", missing.get(case, "")) for number, case in enumerate(cases)}
     for proxy in proxies.values():
         proxy.wait_for_primary()
     sessions = {case: stack.enter_context(eventually(proxy.connect)) for case, proxy in proxies.items()}

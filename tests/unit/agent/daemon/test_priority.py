@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -43,7 +44,6 @@ async def observe():
     )
 
 AUTOGROUP = "/proc/self/autogroup"
-os.setpriority(os.PRIO_PROCESS, 0, 0)
 {before}
 keep_high_priority()
 print(json.dumps(asyncio.run(observe())))
@@ -52,14 +52,13 @@ WATCHDOG = """
 import json, os
 from agent.watchdog.host import protect_process
 
-os.setpriority(os.PRIO_PROCESS, 0, 0)
 print(json.dumps(dict(real_time=protect_process().real_time, niceness=os.nice(0))))
 """
 WITHOUT_PRIVILEGE = ("setpriv", "--bounding-set=-sys_nice", "prlimit", "--nice=0", "--rtprio=0")
 
 
 def run(script: str, *wrapper: str) -> dict[str, object]:
-    command = [*wrapper, sys.executable, "-c", script]
+    command = ["nice", f"--adjustment={-os.nice(0)}", *wrapper, sys.executable, "-c", script]
     return json.loads(subprocess.run(command, stdout=subprocess.PIPE, timeout=WAIT_LIMIT_S, check=True, start_new_session=True).stdout)
 
 

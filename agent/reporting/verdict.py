@@ -36,6 +36,10 @@ END_PAUSE = "Start the server manually, unless its host has rebooted. Otherwise 
 WAIT_FOR_SYNC_SET = Step("No action is needed yet. Writes resume when the standby responds or is removed from the sync set")
 WAIT_FOR_FAILOVER = Step("No action is needed yet. Recovery is automatic")
 WAIT_FOR_TEST = Step("No action is needed unless this lasts. The test is being repeated")
+FIX_COORDINATOR = Step(
+    "The agents reach each other, but {node} cannot write to the coordinator. Repair the coordinator, or test the connection on {node}",
+    "quorate config check --node {node}",
+)
 FIX_ROUTE = Step("Correct the cause, or point the route to the leader manually. quorate keeps trying")
 REMEDIES: Mapping[str, str] = MappingProxyType(
     {
@@ -273,9 +277,15 @@ def _end_wait_of(member: MemberStatus, group: GroupStatus) -> Step | None:
 
 
 def _start_agents_step(group: GroupStatus) -> Step | None:
-    """Return the recommendation to start the unreachable agents, or None if all are reachable."""
+    """Return the recommendation to start the unreachable agents, or None if all are reachable.
+
+    If the leader serves in failsafe mode, the agents are running, and their heartbeats are missing because of the coordinator.
+    """
     wording = remedies(in_container=group.in_container)
     names = [member.name for member in group.members if not member.is_reachable]
+    is_failsafe = group.failsafe.active or group.failsafe.promised_epoch is not None
+    if names and is_failsafe and group.writes is not None and group.writes.taken:
+        return filled(FIX_COORDINATOR, node=str(group.writes.node))
     if len(names) > 1:
         return filled(wording.agents_unreachable, nodes=f"{', '.join(names[:-1])} and {names[-1]}")
     return filled(wording.agent_unreachable, node=names[0]) if names else None

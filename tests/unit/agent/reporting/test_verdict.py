@@ -6,7 +6,7 @@ import pytest
 
 from agent.decision.blocker import Blocker
 from agent.decision.view import EndpointView, ServiceState
-from agent.reporting.status import EXIT_CODES, GroupStatus, Level, Step, Verdict, WritesStatus, worst_of
+from agent.reporting.status import EXIT_CODES, FailsafeStatus, GroupStatus, Level, Step, Verdict, WritesStatus, worst_of
 from agent.reporting.verdict import FIX_ROUTE, STEPS, WAIT_FOR_FAILOVER, with_verdict
 from tests.unit.agent.reporting.samples import group_status
 
@@ -121,3 +121,11 @@ def test_member_that_serves_no_new_client_has_the_step_that_ends_its_state(chang
     group = replace(with_problems(HEALTHY, pg2="it serves no client"), epoch=epoch, blockers=blockers, blocking=tuple(map(str, blockers)))
     members = tuple(replace(member, **changes) if member.name == "pg2" else member for member in group.members)
     assert verdict_of(replace(group, members=members), "pg1").step.command == command
+
+
+@pytest.mark.parametrize(("node", "failsafe"), [("pg1", FailsafeStatus(active=True)), ("pg2", FailsafeStatus(promised_epoch=3))])
+def test_agents_whose_heartbeats_the_coordinator_refuses_are_not_to_be_started(node: str, failsafe: FailsafeStatus) -> None:
+    blocked = {"blocking": ("no quorum",), "blockers": (Blocker.TOO_FEW_VOTERS,), "failsafe": failsafe}
+    serving = with_unreachable(replace(HEALTHY, **blocked), "edge1")
+    assert verdict_of(serving, node).step.command == "quorate config check --node pg1"
+    assert verdict_of(replace(serving, writes=OUTAGE.writes), node).step.command == "systemctl start quorate-agent"

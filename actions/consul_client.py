@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from actions.base import ActionError, ActionTimeout
+from actions.endpoint import RateLimited
 from actions.proxies.common import CasConflict
 from actions.proxies.options import ConsulAccess
 from actions.secret_file import read_credential
@@ -22,7 +23,7 @@ from agent.toolkit.background_import import import_in_thread
 from agent.toolkit.clients.cluster_request import Request, RetryPolicy
 from agent.toolkit.clients.consul_api import Operation, kv_operation
 from agent.toolkit.clock import SystemClock
-from agent.toolkit.errors import CoordinationError
+from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.security.tls import TlsError
 from agent.toolkit.text import clean
 from agent.toolkit.threads import in_thread
@@ -34,6 +35,8 @@ T = TypeVar("T")
 
 UNUSED_INDEX = 1 << 52
 """An index that Consul never reaches, so that a compare-and-set with it fails."""
+THROTTLE_DELAY_S = 1.0
+"""Consul asks for no particular delay, and its limits are per second."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,7 +123,12 @@ class ConsulRoutingClient:
         except CoordinationError as error:
             if _is_timeout(error):
                 raise ActionTimeout(f"Consul at {client.addresses.in_order[-1]} did not respond within {self._timeout_s:g} s") from None
-            raise ActionError(clean(str(error))) from None
+            if isinstance(error.__cause__, module.Throttled):
+                raise RateLimited(clean(str(error)), THROTTLE_DELAY_S) from None
+            is_from_variable = token is not None and self._options.token is None and self._options.token_file is None
+            names_variable = is_from_variable and isinstance(error, CoordinationRefused)
+            hint = f"; the token is that of the environment variable {self._token_variable}" if names_variable else ""
+            raise ActionError(clean(str(error)) + hint) from None
         finally:
             self._urls = client.addresses.in_order
             await client.close()

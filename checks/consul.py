@@ -7,6 +7,7 @@ check probes one server, so that a partitioned server is detected.
 
 from __future__ import annotations
 
+import posixpath
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -189,7 +190,8 @@ consul:
 
     async def _time_consistent_read(self, session: HttpSession) -> float:
         """Return the duration of a consistent read, which the leader confirms with a majority."""
-        response = await session.get(f"/v1/kv/{quote(self.options.read_key)}?consistent")
+        key = posixpath.normpath(f"/{self.options.read_key}").lstrip("/")  # Consul would answer any other spelling with a redirect
+        response = await session.get(f"/v1/kv/{quote(key)}?consistent")
         _require_status(response, session.name, also_accepted=404)
         return response.took_s
 

@@ -15,7 +15,7 @@ coordination:                          # stores the leases and the shared state;
     #url: http://127.0.0.1:8500        # or a list of URLs; the next is tried when one does not respond
     #token: secret                     # ACL token; prefer token_file
     #token_file: /etc/quorate/consul.token   # reloaded when it changes; for the ACL policy see config/consul/policy.hcl
-    #prefix: quorate                   # prefix of all keys in the KV store
+    #prefix: quorate                   # prefix of all keys: letters, digits, dots, - and _, in parts that / separates
     #ca: /etc/quorate/tls/consul-ca.pem   # https: CA certificates; default: the system trust store
     #ca_file: /etc/quorate/tls/consul-ca.pem   # an earlier name of ca
     #verify: true                      # https: verify the server certificates

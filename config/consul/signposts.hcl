@@ -1,4 +1,4 @@
-# Additional ACL policy for client routing through Consul (follows_leader: consul_service, traefik_consul). Use it with policy.hcl.
+# Additional ACL policy for client routing through Consul (follows_leader: consul_service, traefik_consul, dns). Use it with policy.hcl.
 # Substitute your own names, and remove the rules that you do not need.
 #
 #   consul acl policy create -name quorate-signposts -rules @signposts.hcl
@@ -8,6 +8,17 @@ service "pg-main" {
   policy = "write"
 }
 node "quorate-pg-main" {
+  policy = "write"
+}
+
+# For dns: {provider: consul, name: primary}. The service, its prepared query, and the node on which quorate registers it.
+service "primary" {
+  policy = "write"
+}
+query "primary" {
+  policy = "write"
+}
+node "quorate" {
   policy = "write"
 }
 

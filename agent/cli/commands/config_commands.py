@@ -25,6 +25,7 @@ from agent.configuration.group_spec import coordinator_sites, has_sites
 from agent.configuration.loader import load, load_with_document
 from agent.configuration.model import Configuration
 from agent.configuration.notification_files import missing_apprise_errors
+from agent.configuration.references.coordination_references import coordination_warnings
 from agent.configuration.schema import schema as schema_of_file
 from agent.configuration.secrets import value_warnings
 from agent.daemon.reload_result import WAIT_TIMEOUT_S, request_reload
@@ -76,7 +77,8 @@ def check(
     configuration, document = load_with_document(file, os.environ)
     node_name = None if node is None else local_node(configuration, node)
     warnings, errors = asyncio.run(precondition_messages(configuration, node_name or ""))
-    for warning in (*value_warnings(document), *missing_apprise_errors(configuration), *warnings):
+    file_warnings = (*value_warnings(document), *coordination_warnings(configuration.coordination))
+    for warning in (*file_warnings, *missing_apprise_errors(configuration), *warnings):
         echo_stderr(f"{file}: warning: {warning}")
     if has_sites(configuration):
         _report_sites(file, configuration, queries_servers=node_name is not None)

@@ -25,6 +25,13 @@ def coordination_problems(coordination: Coordination) -> Iterator[Problem]:
         yield Problem(("coordination",), sentence)
 
 
+def coordination_warnings(coordination: Coordination) -> Iterator[str]:
+    """Yield the mistakes that a release has accepted, and that therefore do not prevent the agent's start."""
+    consul = coordination.consul
+    if consul is not None and not {".", ".."}.isdisjoint(consul.prefix.split("/")):
+        yield "coordination.consul.prefix: Consul cannot read keys with a part . or .., so no group would get a leader; remove that part"
+
+
 def _connection_problems(base: Path, cluster: Cluster) -> Iterator[Problem]:
     secret, _ = cluster.secret_keys
     if not cluster.urls:

@@ -18,13 +18,17 @@ _NOT_EXECUTED_MESSAGES = (
     "Raft leader not found in server lookup mapping",
     "No known Consul servers",
     "rpc error getting client",
-    "rate limit exceeded",
 )
 """Error messages with which Consul reports that it did not execute a request, so another server can be tried."""
+_RATE_LIMIT_MESSAGE = "rate limit exceeded"
 _DENIED_STATUSES = frozenset({401, 403})
 _PARSED_ERROR_STATUSES = frozenset({404, 409})
 
 T = TypeVar("T")
+
+
+class Throttled(NotExecuted):
+    """Consul's limit of connections or requests is reached."""
 
 
 class ConsulClient(ClusterClient):
@@ -81,7 +85,9 @@ def _http_error(url: str, response: Response) -> CoordinationError:
     sentence = f"Consul at {url}: HTTP {response.status} {message}".rstrip()
     if response.status in _DENIED_STATUSES:
         return AccessDenied(f"Consul at {url} denies access: {message}")
-    if response.status == 429 or any(marker in message for marker in _NOT_EXECUTED_MESSAGES):
+    if response.status == 429 or _RATE_LIMIT_MESSAGE in message:
+        return Throttled(sentence)
+    if any(marker in message for marker in _NOT_EXECUTED_MESSAGES):
         return NotExecuted(sentence)
     if 400 <= response.status < 500:
         return CoordinationRefused(sentence)

@@ -61,6 +61,11 @@ async def test_single_leader_is_healthy_at_every_level(single_server: ConsulClus
     assert result.sentence.startswith(f"Consul at {single_server.urls[0]} ")
 
 
+@pytest.mark.parametrize("key", ["/lead", "a//b", "./a/../b"])
+async def test_key_that_consul_would_redirect_is_read(single_server: ConsulCluster, key: str) -> None:
+    assert (await probe(single_server.urls[0], Level.DEEP, read_key=key)).status is Status.HEALTHY
+
+
 async def test_deep_level_collects_all_measurements(single_server: ConsulCluster) -> None:
     facts = (await probe(single_server.urls[0], Level.DEEP)).facts
     assert isinstance(facts, ConsulFacts)

@@ -10,6 +10,7 @@ import pytest
 
 from actions.base import ActionError, ActionTimeout
 from actions.consul_client import ConsulRoutingClient, Entry
+from actions.endpoint import RateLimited
 from actions.proxies.common import CasConflict
 from actions.proxies.options import ConsulAccess
 from agent.toolkit.clients.consul_api import kv_operation
@@ -123,3 +124,21 @@ async def test_query_that_is_not_found_does_not_count_as_saved() -> None:
     async with scripted_server(Reply(404, "")) as server:
         with pytest.raises(ActionError, match="HTTP 404"):
             await client(server.url).save_query("1", {})
+
+
+@pytest.mark.parametrize("reply", [Reply(429, "too many concurrent connections"), Reply(503, "rate limit exceeded, try again later")])
+async def test_a_limit_of_consul_is_not_mistaken_for_a_lack_of_access(reply: Reply) -> None:
+    async with scripted_server(reply) as server:
+        with pytest.raises(RateLimited) as caught:
+            await client(server.url).write(SET)
+    assert caught.value.wait_s == 1.0
+
+
+@pytest.mark.parametrize(("options", "names_variable"), [({}, True), ({"token": "own"}, False)])
+async def test_denial_names_the_variable_that_has_the_token(monkeypatch: pytest.MonkeyPatch, options, names_variable) -> None:
+    monkeypatch.setenv("CONSUL_HTTP_TOKEN", "stale")
+    async with scripted_server(Reply(403, "ACL not found")) as server:
+        access = ConsulAccess.model_validate({"url": server.url, **options})
+        with pytest.raises(ActionError) as caught:
+            await ConsulRoutingClient(access, WAIT_LIMIT_S, variable="CONSUL_HTTP_TOKEN").instances("db")
+    assert ("CONSUL_HTTP_TOKEN" in str(caught.value)) is names_variable

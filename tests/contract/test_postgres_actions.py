@@ -21,6 +21,7 @@ from actions.postgres.handover import FetchWal, StopForHandover
 from actions.postgres.instance import parse_lsn
 from actions.postgres.isolated_start import StartIsolated
 from actions.postgres.lifecycle import Fence, Seal, Start, Stop, Unseal
+from actions.postgres.member_slots import create_member_slots
 from actions.postgres.pgbackrest import Stanza
 from actions.postgres.promotion import Promote
 from actions.postgres.rejoin import Copy, Rewind
@@ -85,6 +86,7 @@ def end_of_wal(servers: Servers) -> int:
 async def diverge(servers: Servers) -> None:
     """Promote the standby, write rows on both servers, and kill the former primary."""
     await stop_receiving(servers)
+    await create_member_slots(servers.standby.session, ["primary"])  # as the agent does; Postgres 13 needs that WAL after a rewind
     await servers.standby.do(Promote(servers.standby.instance, servers.standby.session))
     for node in (servers.primary, servers.standby):
         node.server.psql("CREATE TABLE own AS SELECT generate_series(1, 500) AS i")

@@ -594,6 +594,8 @@ def both_recovered_at_once(scenario: Scenario) -> Script:
     _set_power(scenario, EAST, on=True)
     yield ASSUME_DOWN_AFTER_S + 10 - world.now_s % 1
     world.invariants.tolerates_split_brain = world.invariants.writes.tolerates_any_loss = True
+    # West's operator gives up what h4 lacks. The invariants follow the newest epoch, so they miss that order if east's is the newer one.
+    world.invariants.writes.acknowledged &= set(world.hosts["h4"].database.log)
     world.operator.run_order(leader, OrderRequest(OrderKind.RECOVER, leader.name, (WEST,)), confirm_after_s=0.3)
     world.operator.run_order(world.hosts["h4"], OrderRequest(OrderKind.RECOVER, "h4", (EAST,)), confirm_after_s=0.3)
     yield 12.0

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final, cast
@@ -317,7 +318,9 @@ class Context:
                 return Loss("it has less data than when the operator chose it", is_inconclusive=may_be_replaying)
             if self.engine.survives_a_crash or position == override.position:
                 return None  # the operator has accepted this loss
-        crash_loss = self.engine.loss(self.view.service, quorum.last_heartbeats(self.view, self.now), record)
+        acquired_at = None if self.held_lease is None else self.held_lease.acquired_at
+        held_s = math.inf if acquired_at is None else observer_elapsed_s(acquired_at, self.now)
+        crash_loss = self.engine.loss(self.view.service, quorum.last_heartbeats(self.view, self.now), record, held_s)
         loss = crash_loss or acknowledged.data_loss(self.view, record, candidates, self.engine, self.now)
         if loss is not None or override is not None:
             return loss

@@ -55,11 +55,11 @@ class Engine(Protocol):
     def divergence(self, member: MemberView, record: LeaseRecord) -> str:
         """Return a message that explains how this member's history has diverged from the group's, or an empty string if it has not."""
 
-    def loss(self, service: ServiceView, others: Mapping[str, MemberView | None], record: LeaseRecord) -> Loss | None:
+    def loss(self, service: ServiceView, others: Mapping[str, MemberView | None], record: LeaseRecord, held_s: float) -> Loss | None:
         """Return the data loss if the leader's read-only service lacks data that the members in `others` have, or else None.
 
         A loss forbids promoting the service. For an unreachable member, `others` has its last heartbeat with the state unknown, or None if
-        it has never sent one.
+        it has never sent one. `held_s` is how long the leader has held its lease.
         """
 
 

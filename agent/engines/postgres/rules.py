@@ -79,7 +79,7 @@ class PostgresEngine:
             return f"it has diverged: it is past the point where the group left timeline {member.position.timeline}"
         return ""
 
-    def loss(self, service: ServiceView, others: Mapping[str, MemberView | None], record: LeaseRecord) -> None:
+    def loss(self, service: ServiceView, others: Mapping[str, MemberView | None], record: LeaseRecord, held_s: float) -> None:
         """Report no loss, because Postgres loses nothing in a crash.
 
         A disk that was restored to an earlier state is detected by decision/replication/acknowledged.py.

@@ -79,12 +79,12 @@ class RedisEngine:
             return ""
         return self._timeline_rules.divergence(member, record)
 
-    def loss(self, service: ServiceView, others: Mapping[str, MemberView | None], record: LeaseRecord) -> Loss | None:
+    def loss(self, service: ServiceView, others: Mapping[str, MemberView | None], record: LeaseRecord, held_s: float) -> Loss | None:
         """Return the data loss that this leader may have suffered in a restart, or None.
 
         There is none if the group has never had a primary, or if this member was elected for its final position and has kept running since.
         A restarted leader waits half the ttl for the other members to report: every running agent does so within that time, because a
-        renewal takes less.
+        renewal takes less. If it has just taken the lease, it also waits for the servers that their agents are about to start.
         """
         newest = record.newest_promotion
         was_last_leader = any(
@@ -122,11 +122,12 @@ class RedisEngine:
             return Loss("Redis restarted; waiting for the other members to report, because they may have more data", is_inconclusive=True)
         if is_current_file(service, is_on_old_timeline=is_on_old_timeline):
             return None
-        lacks_writes = record.wrote_to is None or position < record.wrote_to
+        lacks_writes = record.wrote_to is None or position < record.wrote_to or _has_changed_hands(record)
         uncertain = [
             name
             for name, member in others.items()
-            if _may_have_more(member, service, is_on_old_timeline=is_on_old_timeline) or (lacks_writes and has_unknown_position(member))
+            if _may_have_more(member, service, is_on_old_timeline=is_on_old_timeline)
+            or (lacks_writes and (has_unknown_position(member) or _may_start_soon(member, record, held_s)))
         ]
         if not uncertain:
             return None
@@ -166,6 +167,17 @@ def is_current_file(service: ServiceView, *, is_on_old_timeline: bool) -> bool:
 def has_unknown_position(member: MemberView | None) -> bool:
     """Return whether a server may be running with data that it cannot report, as while it loads a full synchronisation."""
     return member is not None and member.position is None and member.state is not ServiceState.DOWN
+
+
+def _has_changed_hands(record: LeaseRecord) -> bool:
+    """Return whether another member has held the lease since the last promotion. `wrote_to` is then no longer the last primary's."""
+    newest = record.newest_promotion
+    return newest is not None and any(entry.epoch > newest.epoch and entry.node != record.holder for entry in record.promotions)
+
+
+def _may_start_soon(member: MemberView | None, record: LeaseRecord, held_s: float) -> bool:
+    """Return whether a new leader waits for a stopped server whose agent is running. A member stops it to release the lease."""
+    return member is not None and member.state is ServiceState.DOWN and held_s < record.terms.ttl_s
 
 
 def _can_lead_instead(member: MemberView, *, has_newest_file: bool) -> bool:

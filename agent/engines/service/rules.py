@@ -35,5 +35,5 @@ class ServiceEngine:
         """Return "", because a member without data cannot diverge."""
         return ""
 
-    def loss(self, service: ServiceView, others: Mapping[str, MemberView | None], record: LeaseRecord) -> None:
+    def loss(self, service: ServiceView, others: Mapping[str, MemberView | None], record: LeaseRecord, held_s: float) -> None:
         """Report no loss, because there is no data."""

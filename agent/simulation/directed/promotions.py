@@ -114,6 +114,44 @@ def redis_primary_returns_with_older_data(scenario: Scenario) -> Script:
     scenario.expect(not keeps_lease, "progress-after-heal", "a member with less data keeps the lease, although it may not be promoted")
 
 
+@directed("back-during-a-restart", plan=_redis_that_saves)
+def redis_primary_returns_while_the_replica_restarts(scenario: Scenario) -> Script:
+    """The last Redis primary takes the lease with less data, while the only Redis with all the data is being restarted.
+
+    That member has released the lease because it could not be promoted, and its Redis starts a second later.
+    """
+    yield from scenario.wait_until_stable()
+    holder, candidate, _ = scenario.hosts_by_role()
+    assert isinstance(holder.database, RedisServer)
+    yield 3.0
+    old_file = holder.database.saved
+    yield 3.0
+    holder.database.saved = old_file
+    repaired: list[bool] = []
+
+    def fail(host: Host) -> None:
+        if host is candidate and not repaired:
+            raise ActionError("the schedule makes this step fail")
+
+    def leader() -> str | None:
+        return None if scenario.record is None else scenario.record.holder
+
+    scenario.at_step("PromoteService", "promote", fail)
+    scenario.at_step("StartService", "start", fail)
+    holder.power_off()
+    yield from scenario.wait_until(lambda: leader() == candidate.name)
+    scenario.partition_from_consul(holder)
+    holder.power_on()
+    yield from scenario.wait_until(lambda: holder.database.is_running)
+    yield 4.0  # until its wait after a restart has ended
+    scenario.reconnect(holder.name, scenario.world.consul.servers)
+    yield from scenario.wait_until(lambda: leader() == holder.name, 40.0)
+    yield 1.0
+    repaired.append(True)
+    yield 20.0
+    scenario.expect(leader() == candidate.name, "no-acknowledged-loss", "the older file was promoted while the newer one was being loaded")
+
+
 @directed("stuck-starting", plan=default_plan(12.0))
 def standby_is_stuck_starting(scenario: Scenario) -> Script:
     """A standby stays in recovery without accepting connections.

@@ -59,7 +59,19 @@ def redis_config_starts_as_primary() -> Patch:
 @mutant("redis-came-back-empty", violates="no-acknowledged-loss", engine=EngineName.REDIS)
 def redis_data_loss_is_not_checked() -> Patch:
     """The leader's restarted Redis is promoted without comparing its data with the replicas'."""
-    return patch_member(RedisEngine, "loss", lambda _self, local_member, others, record: None)
+    return patch_member(RedisEngine, "loss", lambda _self, local_member, others, record, held_s: None)
+
+
+@mutant("redis-restart-not-awaited", violates="no-acknowledged-loss", schedule="back-during-a-restart")
+def redis_that_is_about_to_start_is_not_awaited() -> Patch:
+    """A leader with an old file is promoted while the agent of a member with a newer one is starting its Redis."""
+    return patch_everywhere(redis._may_start_soon, lambda _member, _record, _held_s: False)
+
+
+@mutant("redis-takeover-hides-writes", violates="no-acknowledged-loss", schedule="back-during-a-restart")
+def redis_position_of_a_takeover_is_trusted() -> Patch:
+    """After another member has held the lease, the last primary's old file is taken for all that it wrote."""
+    return patch_everywhere(redis._has_changed_hands, lambda _record: False)
 
 
 @mutant("redis-undated", violates="progress-after-heal", schedule="newest-file-damaged")

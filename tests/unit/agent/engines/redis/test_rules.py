@@ -125,16 +125,24 @@ def test_data_loss_is_reported_if_a_restarted_leader_is_behind_another_member(
     base = {"members": {"pg3": {"state": "standby", "position": [3, 5000], "history": [[2, 3000]]}}}
     ctx = context(merge(merge(base, {"members": {"pg3": other}}), {"service": service, "lease": {"epoch": 7, "promotions": promotions}}))
     assert ctx.record is not None
-    loss = ENGINE.loss(ctx.view.service, {"pg3": ctx.view.members["pg3"]}, ctx.record)
+    loss = ENGINE.loss(ctx.view.service, {"pg3": ctx.view.members["pg3"]}, ctx.record, 60.0)
     assert ("" if loss is None else loss.sentence) == sentence
     assert loss is None or loss.is_inconclusive is ("may have more" in sentence)
+
+
+@pytest.mark.parametrize(("held_s", "waits"), [(0.0, True), (4.9, True), (5.0, False)])
+def test_new_leader_with_an_old_file_waits_for_a_stopped_server_for_one_ttl(held_s: float, waits: bool) -> None:
+    members = {"pg3": {"state": "down", "position": "none"}}
+    ctx = context({"members": members, "service": {**RESTARTED, "position": [3, 4000]}, "lease": {"epoch": 7, "promotions": PROMOTIONS}})
+    loss = ENGINE.loss(ctx.view.service, {"pg3": ctx.view.members["pg3"]}, ctx.record, held_s)
+    assert (loss is not None and loss.is_inconclusive) is waits
 
 
 @pytest.mark.parametrize("position", [[0, 0], [2, 3000]])
 def test_leader_that_lost_its_own_timeline_waits_for_unreachable_members(position: list[int]) -> None:
     ctx = context({"service": {**RESTARTED, "position": position}})
     assert ctx.record is not None
-    assert ENGINE.loss(ctx.view.service, {}, ctx.record) is None
-    loss = ENGINE.loss(ctx.view.service, {"pg3": None}, ctx.record)
+    assert ENGINE.loss(ctx.view.service, {}, ctx.record, 60.0) is None
+    loss = ENGINE.loss(ctx.view.service, {"pg3": None}, ctx.record, 60.0)
     assert loss is not None
     assert "pg3 may have more" in loss.sentence

@@ -1,4 +1,4 @@
-"""Follows docs/ansible.md on three Debian hosts: creates a group, and takes one from release 0.4.0 to this checkout without a failover."""
+"""Follows docs/ansible.md on three Debian hosts: creates a group, and takes one from release 0.5.0 to this checkout without a failover."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from agent import __version__
 from tests.install.needs import DEBIAN_PYTHONS
 from tests.lab.engines.postgres_template import LEFT_BY_AN_APPLICATION
 from tests.lab.installation.debian.ansible import Run, connection_settings, environment, interrupt_playbook, playbook_program, run_playbook
@@ -28,6 +29,7 @@ from tests.polling import eventually
 pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(1800)]
 
 RELEASE = "d20b7106"
+RELEASE_VERSION = "0.5.0"
 ALL = set(THREE_HOSTS)
 QUICKLY = ("-e", "quorate_settle_s=5")
 SECRETS = ("peer.key", "monitor.password", "replication.password", "operator.token")
@@ -150,9 +152,9 @@ def test_the_role_installs_upgrades_and_reconfigures_without_a_failover(package:
 
 def assert_upgrade_takes_the_leader_last(workstation: Workstation) -> None:
     hosts = workstation.hosts
-    assert [status(hosts, name).groups[0].readiness for name in THREE_HOSTS] == [None] * 3  # 0.4.0 lacks this field
+    assert {status(hosts, name).version for name in THREE_HOSTS} == {RELEASE_VERSION}
     workstation.play(*QUICKLY)
-    assert all(status(hosts, name).groups[0].readiness is not None for name in THREE_HOSTS)
+    assert {status(hosts, name).version for name in THREE_HOSTS} == {__version__}
     assert workstation.order_of("/var/cache/quorate/quorate.deb") == ["pg2", "edge1", "pg1"]
 
 

@@ -125,6 +125,7 @@ def _initial_host_snapshot(settings: HostSettings, record: LeaseRecord, snapshot
     deadline = now.after(spec.terms.ttl_s)
     runtime_state = GroupRuntimeState(name, f"{name}.0-1", spec, HighWaterMark(1, 1), session=f"{name}#0")
     runtime_state.apply_snapshot(snapshot, 0, now)
+    runtime_state.reads_since = now.after(-spec.terms.takeover_wait_s)  # a node that has just connected would not vote yet
     disk = GroupState(highest=HighWaterMark(1, 1), writer=Writer(f"{name}.0", name, f"{name}.0-1"))
     watchdog_state = WatchdogState(Target("/data", 1000, spec.terms.fence_budget_s))
     if is_leader:

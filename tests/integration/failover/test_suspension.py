@@ -23,7 +23,7 @@ from agent.watchdog.process import is_stopped, service_pids
 from agent.watchdog.protocol import MAX_FENCE_BUDGET_S, AllowSuspension, Continue, Done, Register, SuspendNow
 from tests.features import require_socket_borrowing
 from tests.polling import WAIT_LIMIT_S, eventually_async
-from tests.servers.postgres import copy_new_cluster
+from tests.servers.postgres import copy_new_cluster, require_postgres
 from tests.servers.redis import RedisServer
 from tests.servers.watchdog_requests import reports_of, spawned_watchdog
 
@@ -266,6 +266,7 @@ def _is_refused(server):
 
 
 async def test_server_with_a_socket_that_cannot_be_closed_is_never_suspended(watchdog, postgres_server):
+    require_postgres(postgres_server.bin_dir, 14, "a socket in the abstract namespace")
     postgres_server.psql(f"ALTER SYSTEM SET unix_socket_directories = '@quorate-test-{os.getpid()}'")
     postgres_server.stop()
     postgres_server.start(wait=False)

@@ -40,7 +40,7 @@ def test_omitting_an_operation_causes_a_violation(operation: str) -> None:
     elapsed_s = time.monotonic() - started_s
     assert process.returncode == 1, f"no violation within {elapsed_s:.0f} s: {process.stdout}{process.stderr}"
     assert process.stderr == ""
-    for fragment in (" breaks ", "Each line is an event", "Consul (led by", "h1: service"):
+    for fragment in (" breaks ", "Each line is an event", "Consul (led by", "h2: service"):
         assert fragment in process.stdout, process.stdout
     if elapsed_s > SLOW_THRESHOLD_S:
         sys.stdout.write(f"without {operation}: detected after {elapsed_s:.0f} s\n")

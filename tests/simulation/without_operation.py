@@ -34,7 +34,7 @@ OPERATIONS: dict[str, Callable[[Operation, str], bool]] = {
 CAUGHT_BY = {
     "check-of-a-vote": "taker-restarts",
     "check-of-the-lease": "holder-returns-as-it-is-taken",
-    "unlock": "witness-on-the-way",
+    "unlock": "promised-one-excluded",
     "lock": "edge-of-the-clocks",
 }
 """The directed schedule that detects each omission. It is tried first, because the others take longer to find the same violation."""

@@ -106,7 +106,8 @@ async def test_a_forced_failover_keeps_the_lost_rows_until_reinit(group: TestGro
     assert (entry["lost_bytes"] or 0) >= (loss["lost_bytes"] or 0)
 
     group.cluster.start_agent(old)
-    command = await recommended_args(group, new, "reinit")
+    await wait_for_status(group, new, lambda current: any(member.is_kept_read_only for member in current.members))
+    command = await recommended_args(group, new, "reinit")  # while it starts, the advice is to wait or else to copy it
     assert command == ["reinit", "main", old, "--rewind"]
     await wait_for_status(group, old, lambda current: any(member.name == old and member.state == "standby" for member in current.members))
     assert await asyncio.to_thread(servers[old].psql, "SELECT count(*) FROM extra") == "1000"

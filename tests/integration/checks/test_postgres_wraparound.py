@@ -25,7 +25,12 @@ async def facts_of(server: PostgresServer) -> MaintenanceFacts:
 
 
 async def test_few_multixact_ids_left_is_degraded() -> None:
-    with new_server(oldest_and_newest()[0], settings={"autovacuum_naptime": "1d"}) as server:
+    """A prepared transaction locks a table. Otherwise the forced autovacuum would end the shortage right after the start."""
+    with new_server(oldest_and_newest()[0], settings={"max_prepared_transactions": "1"}) as server:
+        server.start()
+        server.psql("CREATE TABLE locked (i int)")
+        server.psql("BEGIN; LOCK locked; PREPARE TRANSACTION 'forgotten'")
+        server.stop()
         server.run("pg_resetwal", "-m", f"{MULTIXACTS},1", str(server.data_dir))
         offsets = server.data_dir / f"pg_multixact/offsets/{MULTIXACTS // MULTIXACTS_PER_FILE:04X}"
         offsets.write_bytes(bytes(4 * MULTIXACTS_PER_FILE))

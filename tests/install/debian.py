@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import fcntl
 import functools
+import hashlib
 import os
 import re
 import shutil
@@ -99,11 +100,11 @@ def for_all_users(path: Path) -> Path:
 def _apt(sources: str = "") -> Iterator[tuple[str, ...]]:
     """Yield an apt-get command that writes only to the cache. A lock ensures that one process uses it at a time.
 
-    `sources` replaces this machine's sources.list.
+    `sources` replaces this machine's sources.list. Each list has its own index, which a process updates once.
     """
     if shutil.which("apt-get") is None:
         raise CannotObtain("this machine has no apt-get")
-    state = cache_bin().parent / ("apt-releases" if sources else "apt")
+    state = cache_bin().parent / (f"apt-{hashlib.sha256(sources.encode()).hexdigest()[:12]}" if sources else "apt")
     (state / "lists/partial").mkdir(parents=True, exist_ok=True)
     with (state / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)

@@ -8,6 +8,7 @@ from typing import Any, ClassVar
 import yaml
 
 MAX_DEPTH = 20
+_TOO_DEEP = f"is nested deeper than {MAX_DEPTH} levels"
 MAX_VALUES = 100_000
 MAX_ALIASED_VALUES = 20_000
 """What all aliases together may expand to. A long text counts as one value for every 200 characters."""
@@ -48,6 +49,8 @@ def load_document(text: bytes) -> object:
         _refuse_oversized(text)
         return next(iter(yaml.load_all(text, _Loader)), None)
     except yaml.MarkedYAMLError as error:
+        if error.context == "while increasing flow level":  # libyaml reads ahead, and may reach its own limit first
+            raise InvalidKubeconfigError(_TOO_DEEP) from None
         raise InvalidKubeconfigError(f"is not valid YAML{_describe_location(text, error)}") from None
     except yaml.reader.ReaderError as error:
         line = text.count(b"\n", 0, error.position) + 1
@@ -93,7 +96,7 @@ def _refuse_oversized(text: bytes) -> None:
             anchor, total_before = open_collections.pop()
             sizes[anchor] = total - total_before
         if len(open_collections) > MAX_DEPTH:
-            raise InvalidKubeconfigError(f"is nested deeper than {MAX_DEPTH} levels")
+            raise InvalidKubeconfigError(_TOO_DEEP)
         if aliased > MAX_ALIASED_VALUES:
             raise InvalidKubeconfigError(f"has YAML aliases that expand to more than {MAX_ALIASED_VALUES} values; remove them")
         if total > MAX_VALUES:

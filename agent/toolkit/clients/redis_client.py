@@ -96,13 +96,18 @@ class RedisClient:
         except RedisError as error:
             if isinstance(error, ResponseError) or error.status_code:  # redis-py treats LOADING and NOAUTH as connection errors
                 self._is_out_of_step = False
-                raise self.explain(ErrorReply(mask(f"{error.status_code or ''} {error}".strip())), verb) from None
+                raise self.explain(ErrorReply(mask(_reply_text(str(error), error.status_code))), verb) from None
             lost_by = None if isinstance(error, InvalidResponse) else self._relay.error
             raise self.explain(lost_by or InvalidReply(), verb) from None
         except (ValueError, RecursionError):  # a line that is too long, a number that is not one, or endless nesting
             raise self.explain(InvalidReply(), verb) from None
         self._is_out_of_step = False
         return reply
+
+
+def _reply_text(message: str, code: str | None) -> str:
+    """Return an error reply as the server sent it. redis-py removes the code from the message only if it has a class for that code."""
+    return message if code in {None, message.partition(" ")[0]} else f"{code} {message}".strip()
 
 
 async def _connect(path: str) -> UnixDomainSocketConnection:

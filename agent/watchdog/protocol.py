@@ -7,7 +7,6 @@ never stops the watchdog. Times are absolute, in nanoseconds of the two clocks o
 # No `from __future__ import annotations` here: the annotations of the messages are what their fields are checked against.
 
 import json
-import math
 import os
 from collections.abc import Mapping
 from typing import NamedTuple, TypeVar, cast
@@ -327,13 +326,7 @@ def _decode(raw: object, kinds: Mapping[str, type[_Message]]) -> _Message:
 def _checked(key: str, value: object, expected_type: object) -> object:
     if expected_type is int and isinstance(value, int) and not isinstance(value, bool) and 0 <= value < 1 << 63:
         return value
-    if (
-        expected_type is float
-        and isinstance(value, int | float)
-        and not isinstance(value, bool)
-        and abs(value) < 1e12
-        and math.isfinite(value)
-    ):
+    if expected_type is float and isinstance(value, int | float) and not isinstance(value, bool) and abs(value) < 1e12:  # NaN fails too
         return float(value)
     if expected_type is str and isinstance(value, str) and (key != "group" or 0 < len(value) < 64) and len(value) < 4096:
         return value

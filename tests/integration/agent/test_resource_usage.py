@@ -19,6 +19,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from agent.demo import client
 from agent.demo.cluster import GROUP, MEMBERS, Cluster
 from agent.web.api import METRICS_CACHE_S
+from tests.bench.resource_usage import pss_mb
 from tests.lab.servers.consul.consul import loopback_cluster
 from tests.plugins.left_out import require_part
 from tests.polling import WAIT_LIMIT_S, eventually_async
@@ -151,5 +152,4 @@ async def test_agent_stays_within_its_wakeup_request_and_memory_limits(cluster: 
     for name, rates in (await lowest_request_rates(cluster.api)).items():
         for kind, limit in MAX_REQUESTS_PER_PERIOD.items():
             assert rates[kind] <= limit, f"{name} sends more than {limit} {kind} requests in a renew period: {rates}"
-        watchdog = proc_status(cast("int", pids[f"watchdog {name}"]))
-        assert watchdog["VmRSS"] < WATCHDOG_MB * 1024, f"the watchdog of {name} takes {watchdog['VmRSS'] / 1024:.1f} MB"
+        assert pss_mb(cast("int", pids[f"watchdog {name}"])) < WATCHDOG_MB, f"the watchdog of {name}"

@@ -36,7 +36,8 @@ from tests.servers.watchdog_process import BUDGET_S, ROOT, UID, WatchdogProcess,
 pytestmark = pytest.mark.slow
 
 TERMINATING_SIGNALS = ("SIGHUP", "SIGPIPE", "SIGUSR1", "SIGUSR2", "SIGALRM", "SIGVTALRM", "SIGPROF", "SIGTSTP", "SIGTTIN", "SIGTTOU")
-MAX_RESIDENT_KB = 15 * 1024
+MAX_ALLOCATED_KB = 8500
+"""The budget of 15 MB, without the 6 to 8 MB of the interpreter's code, which depend on its build and are shared with the agent."""
 
 
 def has_refused_again(watchdog: WatchdogProcess, before: int) -> bool:
@@ -112,8 +113,8 @@ def test_watchdog_greets_with_its_identity_and_uses_little_memory(start: Start) 
     assert all((greeting.memory_locked, greeting.real_time, greeting.oom_protected))
     assert greeting.device == ""
     status = Path(f"/proc/{watchdog.process.pid}/status").read_text()
-    resident_kb = int(status.split("VmRSS:")[1].split()[0])
-    assert resident_kb <= MAX_RESIDENT_KB
+    allocated_kb = int(status.split("RssAnon:")[1].split()[0])
+    assert allocated_kb <= MAX_ALLOCATED_KB
 
 
 def test_watchdog_imports_only_its_own_package_and_the_standard_library() -> None:

@@ -37,7 +37,7 @@ def obtain(log: LogFunction) -> None:
     )
     run("npm", "install", "--ignore-scripts", "--no-audit", "--cache=.npm", directory=partial, error_prefix="npm error")
     maven = ("mvn", "--quiet", "--batch-mode", "-Dmaven.repo.local=.m2", "-DoutputDirectory=jars")
-    run(*maven, "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies", directory=partial, error_prefix="[ERROR]")
+    run(*maven, "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies", directory=partial, error_prefix="[ERROR]")
     build_module(APPS, partial / "go-redis-app", log)
     for cache in (".npm", ".m2"):
         shutil.rmtree(partial / cache)

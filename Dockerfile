@@ -1,5 +1,5 @@
 # quorate's image. With a Postgres image as BASE_IMAGE, it is that of a member of a group. See docs/compose.md.
-ARG PYTHON_IMAGE=python:3.11-slim-bookworm
+ARG PYTHON_IMAGE=python:3.15-slim-bookworm
 ARG BASE_IMAGE=${PYTHON_IMAGE}
 
 FROM ${PYTHON_IMAGE} AS build

@@ -39,7 +39,7 @@ services:
     build:
       context: .
       args:
-        PYTHON_IMAGE: ${PYTHON_IMAGE:-python:3.11-slim-bookworm}
+        PYTHON_IMAGE: ${PYTHON_IMAGE:-python:3.15-slim-bookworm}
         BASE_IMAGE: ${POSTGRES_IMAGE:-postgres:17-bookworm}
     command: [secrets]
     network_mode: none

@@ -70,16 +70,18 @@ class ConsulRoutingClient:
     async def instances(self, service: str) -> list[dict[str, Any]]:
         """Return the catalogue's entries for a service, read through Consul's leader."""
         requests = await _requests()
-        return await self._send(requests.CONSUL.catalog.service(service).then(requests.items_of))
+        request: Request[list[dict[str, Any]]] = requests.CONSUL.catalog.service(service).then(requests.items_of)
+        return await self._send(request)
 
     async def health(self, service: str) -> list[dict[str, Any]]:
         """Return the instances of a service with their nodes and checks."""
         requests = await _requests()
-        return await self._send(requests.CONSUL.health.service(service).then(requests.items_of))
+        request: Request[list[dict[str, Any]]] = requests.CONSUL.health.service(service).then(requests.items_of)
+        return await self._send(request)
 
     async def queries(self) -> dict[str, dict[str, Any]]:
         """Return the prepared queries that have a name."""
-        request = (await _requests()).CONSUL.query.list()
+        request: Request[Any] = (await _requests()).CONSUL.query.list()
         return await self._send(request.then(lambda queries: {query["Name"]: query for query in queries or () if query.get("Name")}))
 
     async def save_query(self, identity: str | None, query: dict[str, Any]) -> None:

@@ -30,7 +30,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 100  # 30 for the shard, and the rest for its servers
     container:
-      image: python:3.11-bookworm
+      image: python:3.15-bookworm
       options: --privileged --init  # the tests make network namespaces and control groups, and run Docker
     env:
       XDG_CACHE_HOME: /var/cache
@@ -62,6 +62,6 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.14"
+          python-version: "3.15"
       # Each night gets seeds of its own.
       - run: make sim N=10000 SEED=${{ github.run_number }}0000

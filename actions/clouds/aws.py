@@ -87,8 +87,8 @@ class AwsAddress(FloatingIp[AwsOptions]):
         response = await self._client.request(
             "describe_network_interfaces", Filters=[{"Name": "attachment.instance-id", "Values": [instance]}]
         )
-        interface: dict[str, Any]
-        for interface in response["NetworkInterfaces"]:
+        interfaces: list[dict[str, Any]] = response["NetworkInterfaces"]
+        for interface in interfaces:
             if interface["Attachment"]["DeviceIndex"] == 0:
                 self._interface_ids[node] = interface["NetworkInterfaceId"]
                 return interface

@@ -7,7 +7,6 @@ new record, which inherits the properties of the old one.
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from ipaddress import ip_address, ip_network
@@ -127,8 +126,7 @@ class Cloudflare(DnsEndpoint[CloudflareOptions]):
     async def _list(self, names: list[str]) -> list[dict[str, Any]]:
         """Return the records of these names, and perhaps of others. All of a user's tools share one rate limit, so it tries one request."""
         if not self._is_zone_large:
-            common_suffix = os.path.commonprefix([name[::-1] for name in names])[::-1]  # noqa: RUF071 - these are not paths
-            if (records := await self._list_page({"name.endswith": common_suffix})) is not None:
+            if (records := await self._list_page({"name.endswith": _common_suffix(names)})) is not None:
                 return records
             self._is_zone_large = True
         pages = await gather_or_cancel(self._list_page({"name.exact": name}) for name in names)
@@ -254,3 +252,10 @@ def _is_private(kind: RecordType, value: str) -> bool:
 def _is_proxied(records: list[dict[str, Any]]) -> bool:
     """Cloudflare proxies a name if any of its records is proxied."""
     return any(record.get("proxied") for record in records)
+
+
+def _common_suffix(names: list[str]) -> str:
+    suffix = names[0] if names else ""
+    while not all(name.endswith(suffix) for name in names):
+        suffix = suffix[1:]
+    return suffix

@@ -160,7 +160,8 @@ def _adapter(kind: type[T]) -> TypeAdapter[T]:
 async def read_status(connection: Connection, name: str, progress: Progress) -> _Status:
     """Read everything that decides the check's status, in one round trip. Raises ProbeFailed."""
     progress.enter("reading the status of replication, sessions, archiving, slots and transaction IDs")
-    return await query_json(connection, bounded_sql(_STATUS, progress.timeout_s), progress.timeout_s, name, _adapter(_Status))
+    adapter: TypeAdapter[_Status] = _adapter(_Status)
+    return await query_json(connection, bounded_sql(_STATUS, progress.timeout_s), progress.timeout_s, name, adapter)
 
 
 async def read_statistics(connection: Connection, name: str, progress: Progress) -> Statistics | None:

@@ -98,7 +98,7 @@ spec:
           volumeMounts: [{name: run, mountPath: /run/quorate}]
       containers:
         - name: app                             # no probes, because the application does not run on a standby
-          image: python:3.11-slim-bookworm
+          image: python:3.15-slim-bookworm
           command: [sh, /run/quorate/quorate-application]
           args: [python3, -m, http.server, "8080"]   # the image's entry point and command
           workingDir: /srv

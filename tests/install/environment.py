@@ -18,7 +18,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -116,14 +116,23 @@ def fingerprint() -> str:
 
 
 def renew_lock() -> None:
-    """Install without constraints into a temporary environment, and write the resulting versions to requirements.lock."""
+    """Write the newest versions to requirements.lock. A library that no longer supports the oldest Python gets one line for each range."""
     with tempfile.TemporaryDirectory(prefix="q-lock-") as directory:
         venv = Path(directory) / "venv"
         _make_venv(venv)
-        _pip(venv, "install", "--editable", f"{ROOT}[{EXTRAS}]", "setuptools>=77.0.3", "uv", constraints=None)
-        command = [str(venv / "bin/python"), "-m", "pip", "freeze", "--all", "--exclude", "pip", "--exclude-editable"]
-        frozen = subprocess.run(command, check=True, capture_output=True, text=True).stdout
-    pins = [line for line in frozen.splitlines() if "==" in line]
+        _pip(venv, "install", "uv", constraints=None)
+        tools = Path(directory) / "tools.in"
+        tools.write_text("setuptools\nuv\n", encoding="utf-8")
+        command = [str(venv / "bin/uv"), "pip", "compile", "--quiet", "--universal", "--no-annotate", "--no-header"]
+        command += [f"--python-version={MIN_PYTHON[0]}.{MIN_PYTHON[1]}", "--all-extras", "pyproject.toml", str(tools)]
+        environment = (_uv_environment(venv) or {}) | os.environ
+        result = subprocess.run(command, check=False, capture_output=True, text=True, env=environment, cwd=ROOT, timeout=600)
+    if result.returncode != 0:
+        raise InstallError(f"uv failed: {result.stderr.strip()}")
+    lines = [line for line in result.stdout.splitlines() if "win32" not in line]
+    line_counts = Counter(line.partition("==")[0] for line in lines)
+    # pip evaluates a condition for the Python that runs it, also when it builds the Debian package for another one.
+    pins = [line if line_counts[line.partition("==")[0]] > 1 else line.partition(" ;")[0] for line in lines]
     LOCK.write_text(LOCK_HEADER + "\n".join(pins) + "\n", encoding="utf-8")
     log(f"{LOCK.name} holds {len(pins)} versions")
 
@@ -171,15 +180,20 @@ def _make_venv(venv: Path) -> None:
         raise InstallError(f"{venv} cannot be made: {output[-1].strip()}")
 
 
-def _install_with_uv(venv: Path) -> bool:
-    """Install with uv, which downloads in parallel, and return whether that worked. It is given pip's index settings, which it ignores."""
-    environment = {"UV_CACHE_DIR": str(CACHE / "uv")}
+def _uv_environment(venv: Path) -> dict[str, str] | None:
+    """Return pip's index settings as variables for uv, which ignores them. Return None if one has no equivalent."""
     command = [str(venv / "bin/python"), "-m", "pip", "config", "list"]
     pip_settings = subprocess.run(command, check=False, capture_output=True, text=True).stdout
     settings = dict(re.findall(r"^(?:global|install|:env:)\.([\w-]+)='(.*)'$", pip_settings, re.MULTILINE)[::-1])
     if settings.keys() & {"no-index", "extra-index-url", "proxy"}:
+        return None
+    return {"UV_CACHE_DIR": str(CACHE / "uv")} | {variable: settings[name] for name, variable in UV_VARIABLES.items() if name in settings}
+
+
+def _install_with_uv(venv: Path) -> bool:
+    """Install with uv, which downloads in parallel, and return whether that worked."""
+    if (environment := _uv_environment(venv)) is None:
         return False
-    environment |= {variable: settings[name] for name, variable in UV_VARIABLES.items() if name in settings}
     command = [str(venv / "bin/uv"), "pip", "install", "--quiet", f"--python={venv}/bin/python", "--editable", f".[{EXTRAS}]"]
     command += ["--constraints", LOCK.name, "--build-constraints", LOCK.name]
     return subprocess.run(command, check=False, stdout=sys.stderr, env=environment | os.environ, cwd=ROOT).returncode == 0

@@ -47,7 +47,7 @@ END
         variables+=(PATH=/usr/local/bin:/usr/bin:/bin)
         ;;
     conda)
-        micromamba create --quiet --yes --prefix "$home/python" --override-channels --channel conda-forge python=3.14 pip > /dev/null
+        micromamba create --quiet --yes --prefix "$home/python" --override-channels --channel conda-forge python=3.15 pip > /dev/null
         variables+=(PATH="$home/python/bin:$PATH")
         ;;
     customised)  # the shell of an administrator, and an archive instead of a clone

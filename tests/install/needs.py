@@ -68,8 +68,10 @@ SMOKE_PARTS = (
 )
 BENCH_PARTS = ("Patroni", "repmgr")
 """`make test-all` obtains all other parts."""
-DEBIAN_TREE = cache_bin().parent / "debian-tree"
+IMAGE_PYTHON = version_of("Python", "newest")
+DEBIAN_TREE = cache_bin().parent / f"debian-tree-{IMAGE_PYTHON}"
 DEBIAN_PYTHONS = ("3.11", "3.13")
+WHEEL_PYTHONS = (*DEBIAN_PYTHONS, IMAGE_PYTHON)
 HOST_PACKAGES = "systemd systemd-sysv dbus python3 postgresql redis-server iproute2 procps logrotate"
 OTHER_TOOLS_TREE = cache_bin().parent / "debian-12-host-with-others"
 OTHER_TOOLS_PACKAGES = "patroni python3-consul postgresql-15-repmgr redis-sentinel keepalived haproxy nginx libnginx-mod-stream pgbouncer"
@@ -78,7 +80,7 @@ ROOT = Path(__file__).resolve().parents[2]
 LOCK = ROOT / "requirements.lock"
 OTHER_WHEELS = ("pip", "setuptools", "async-timeout")
 """redis needs async-timeout on Debian 12's Python 3.11.2, but pip evaluates that condition for the Python that downloads."""
-WHEELS = cache_bin().parent / f"wheels-{hashlib.sha256(LOCK.read_bytes() + repr((DEBIAN_PYTHONS, OTHER_WHEELS)).encode()).hexdigest()[:12]}"
+WHEELS = cache_bin().parent / f"wheels-{hashlib.sha256(LOCK.read_bytes() + repr((WHEEL_PYTHONS, OTHER_WHEELS)).encode()).hexdigest()[:12]}"
 PATRONI = "patroni[consul,psycopg3]>=4.1,<4.2"
 PATRONI_VENV = cache_bin().parent / "patroni-4.1"
 KUBELET_PACKAGES = "kubernetes-server=1.34 kubernetes-node=1.34 kubernetes-client=1.34 etcd coredns cni-plugins"
@@ -245,12 +247,12 @@ def _find_repmgr() -> Path | None:
 
 
 def _obtain_wheels(_: LogFunction) -> None:
-    """Download the wheels of all runtime dependencies, for the Python versions of Debian 12 and 13."""
+    """Download the wheels of all runtime dependencies, for the Python versions of Debian 12, Debian 13 and the image."""
     project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
     extras = [entry for name, extra in project["optional-dependencies"].items() if name != "test" for entry in extra]
     partial = WHEELS.with_name(f".{WHEELS.name}")
     requirements = ("--only-binary=:all:", f"--constraint={LOCK}", *OTHER_WHEELS, *project["dependencies"], *extras)
-    for python in DEBIAN_PYTHONS:
+    for python in WHEEL_PYTHONS:
         run(
             sys.executable,
             "-m",
@@ -263,6 +265,14 @@ def _obtain_wheels(_: LogFunction) -> None:
             error_prefix="ERROR:",
         )
     partial.rename(WHEELS)
+
+
+def _obtain_debian_tree(_: LogFunction) -> None:
+    """Make the base of the substitutes for public images. Its Python is conda-forge's, because Debian 12 has only an older one."""
+    if not DEBIAN_TREE.is_dir():
+        debian.make_tree(DEBIAN_TREE, "bookworm", "postgresql", "iproute2", "procps", "logrotate")
+    install_environment(DEBIAN_TREE / "opt/python", "--relocate-prefix=/opt/python", f"python={IMAGE_PYTHON}", "pip")
+    (DEBIAN_TREE / "usr/local/bin/python3").symlink_to("/opt/python/bin/python3")
 
 
 def _unpacked_part(name: str, purpose: str, packages: str, programs: str, find_extra_file: Callable[[], Path | None] | None = None) -> Part:
@@ -378,10 +388,10 @@ PARTS: Mapping[str, Part] = {
         Part(
             name="Debian tree",
             purpose="build container images",
-            hint="as root, on Debian: make test-all",
-            find=lambda: DEBIAN_TREE if (DEBIAN_TREE / "usr").is_dir() else None,
-            obtain=lambda _: debian.make_tree(DEBIAN_TREE, "bookworm", "python3", "postgresql", "iproute2", "procps", "logrotate"),
-            cost="debootstrap (250 MB into the cache, about two minutes, once)",
+            hint="as root, on Debian with micromamba: make test-all",
+            find=lambda: DEBIAN_TREE if (DEBIAN_TREE / "usr/local/bin/python3").is_symlink() else None,
+            obtain=_obtain_debian_tree,
+            cost="debootstrap and micromamba (400 MB into the cache, about two minutes, once)",
         ),
         _debian_host(12, "bookworm"),
         _debian_host(13, "trixie"),
@@ -447,7 +457,7 @@ PARTS: Mapping[str, Part] = {
         Part(
             name="client libraries",
             purpose="see what applications experience in a failover",
-            hint="install Node.js 20, npm, a JDK and Maven, and let make test-all fetch the libraries",
+            hint="install Node.js 26, npm, JDK 25 and Maven, and let make test-all fetch the libraries",
             find=lambda: client_libraries.DIRECTORY if client_libraries.DIRECTORY.is_dir() else None,
             obtain=client_libraries.obtain,
             cost="pip, npm, Maven and Go (80 MB into the cache, about two minutes, once)",

@@ -147,7 +147,7 @@ class _DepthLimitedComposer(Composer, BaseResolver):
 
     depth = 0
 
-    def compose_node(self, parent: Node | None, index: int) -> Node | None:
+    def compose_node(self, parent: Node | None, index: Node | int | None) -> Node:
         event = self.peek_event()  # type: ignore[attr-defined]  # provided by the parser class
         line = event.start_mark.line + 1
         if getattr(event, "tag", None) is not None:
@@ -155,7 +155,7 @@ class _DepthLimitedComposer(Composer, BaseResolver):
         self.depth += 1
         if self.depth > MAX_DEPTH:
             raise UnreadableDocument(line, f"the file is nested deeper than {MAX_DEPTH} levels")
-        node: Node | None = super().compose_node(parent, index)
+        node = super().compose_node(parent, index)
         self.depth -= 1
         if isinstance(node, ScalarNode):
             node.style = node.style or None  # libyaml reports the style of a plain scalar as ""

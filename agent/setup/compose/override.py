@@ -72,7 +72,7 @@ def agent_service(layout: Layout, node: str, state_volume: str) -> Definition:
 
 def sidecar_service(layout: Layout, state_volume: str, networks: set[str], secrets: set[str], port: int, socket: str | None) -> Definition:
     """Return the monitoring sidecar. `socket` is the host's Docker socket, if a check needs it."""
-    arguments = {"PYTHON_IMAGE": "${QUORATE_PYTHON_IMAGE:-python:3.11-slim-bookworm}", "USER_ID": str(layout.uid)}
+    arguments = {"PYTHON_IMAGE": "${QUORATE_PYTHON_IMAGE:-python:3.15-slim-bookworm}", "USER_ID": str(layout.uid)}
     service: Definition = {"image": layout.image, "pull_policy": "never", "cap_drop": ["ALL"]}
     service |= agent_service(layout, SIDECAR, state_volume)
     service["build"] = {"context": f"{layout.directory}/image", "args": arguments}

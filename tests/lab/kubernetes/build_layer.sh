@@ -8,8 +8,7 @@ mount -t overlay overlay -o "lowerdir=$2,upperdir=$layer,workdir=$layer.work" "$
 mount -t tmpfs none "$root/tmp"
 mkdir "$root/tmp/wheels"
 mount --bind -o ro "$3" "$root/tmp/wheels"
-env -i PATH=/usr/sbin:/usr/bin PYTHONPATH=/tmp/pip PIP_NO_INDEX=1 PIP_FIND_LINKS=/tmp/wheels \
-    chroot "$root" bash -ec "python3 -m zipfile -e /tmp/wheels/pip-*.whl /tmp/pip; $4"
+env -i PATH=/usr/local/bin:/usr/sbin:/usr/bin PIP_NO_INDEX=1 PIP_FIND_LINKS=/tmp/wheels chroot "$root" bash -ec "$4"
 umount --recursive "$root"
 rm -rf "$layer/source" "$layer/root"
 tar -cf "$layer.tar" -C "$layer" .

@@ -84,7 +84,7 @@ def _images() -> dict[str, Image]:
         "docker.io/library/haproxy:3.0": ([debian, servers], {"StopSignal": "SIGUSR1"}),
         "docker.io/hashicorp/consul:1.19": ([debian, servers], {}),
         "docker.io/library/etcd:v3.6.5": ([debian, servers], {}),
-        "docker.io/library/python:3.11-slim-bookworm": ([debian], {}),
+        "docker.io/library/python:3.15-slim-bookworm": ([debian], {}),
         "docker.io/library/pause:local": ([debian], {"User": "65535:65535", "Entrypoint": PAUSE}),
     }
 

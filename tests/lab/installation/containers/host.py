@@ -29,6 +29,8 @@ COMMAND_TIMEOUT_S = 600
 SERVERS = ("Consul", "HAProxy", "Prometheus", "Alertmanager")
 IMAGES = {"PYTHON_IMAGE": "python", "POSTGRES_IMAGE": "postgres:15", **{f"{name.upper()}_IMAGE": "servers" for name in SERVERS}}
 EXCLUDED_PATHS = (
+    "./opt/python/include",
+    "./opt/python/share",
     "./usr/share/doc",
     "./usr/share/locale",
     "./usr/share/man",

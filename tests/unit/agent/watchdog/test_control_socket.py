@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 import socket
 import struct
+import subprocess
+import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
@@ -179,22 +181,19 @@ def test_peer_credentials_from_the_kernel_identify_another_user() -> None:
 
 
 def _connect_as_user_nobody(server: SocketServer) -> None:
-    child = os.fork()
-    if child == 0:
-        try:
-            os.setuid(65534)
-            client = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-            client.connect(server.path)
-            os._exit(0 if b"forbidden" in client.recv(1000) else 2)
-        finally:
-            os._exit(3)
-    deadline = time.monotonic() + WAIT_LIMIT_S
-    exited_pid = 0
-    status = 0
-    while not exited_pid and time.monotonic() < deadline:
-        server.serve(1)
-        exited_pid, status = os.waitpid(child, os.WNOHANG)
-    assert os.waitstatus_to_exitcode(status) == 0
+    code = """
+import os, socket, sys
+os.setuid(65534)
+client = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+client.settimeout(60)
+client.connect(sys.argv[1])
+sys.exit(0 if b"forbidden" in client.recv(1000) else 2)
+"""
+    with subprocess.Popen([sys.executable, "-c", code, server.path]) as child:
+        deadline = time.monotonic() + WAIT_LIMIT_S
+        while child.poll() is None and time.monotonic() < deadline:
+            server.serve(1)
+    assert child.returncode == 0
 
 
 def test_wakeup_descriptor_ends_the_wait(server: SocketServer) -> None:

@@ -39,7 +39,7 @@ async def wait_for_heartbeats(receiver: Receiver, group: RedisGroup) -> None:
 
 
 async def test_outage_and_recovery_are_each_notified_once_by_three_nodes(tmp_path: Path) -> None:
-    """A channel with a longer delay is not notified of the outage, only of the new leader."""
+    """A channel with a longer delay is not notified of the outage, only of the new leader. Both learn of the possible loss."""
     async with receiving() as receiver, receiving() as delayed_receiver:
         sections = {
             "notifications": {
@@ -58,15 +58,16 @@ async def test_outage_and_recovery_are_each_notified_once_by_three_nodes(tmp_pat
             await run_cli(group, "resume", "cache")
             leader = await group.wait_healthy()
             await eventually_async(
-                lambda: len(receiver.notices()) > 1 and delayed_receiver.notices(), NOTIFY_TIMEOUT_S, "the recovery is notified"
+                lambda: len(receiver.notices()) > 2 and delayed_receiver.notices(), NOTIFY_TIMEOUT_S, "the recovery is notified"
             )
             await wait_for_heartbeats(receiver, group)
 
-            began, over = receiver.notices()
+            began, over, loss = sorted(receiver.notices(), key=lambda notice: notice["event"])
             assert (began["event"], began["stage"], began["command"]) == ("group.no_writes", "began", "quorate resume cache")
             assert all(part in began["why"] for part in (f"{first}: Redis is down", "paused"))
             assert (over["event"], over["stage"]) == ("group.no_writes", "over")
             assert over["sentence"].startswith(f"cache accepts writes again on {leader} ")
             (changed,) = delayed_receiver.notices()
             assert changed["event"] == "leader.changed"
+            assert loss == changed
             assert changed["sentence"].startswith(f"cache: {leader} replaced {first} ")

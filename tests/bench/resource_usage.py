@@ -35,7 +35,7 @@ from tests.bench.patroni_stack import running_stack
 from tests.bench.table import markdown
 from tests.bench.traffic import OUTER_NAMESPACE, PortCounter, enter_namespace
 from tests.install import needs
-from tests.integration.agent.test_resource_usage import add_consul_and_checks
+from tests.integration.agent.test_resource_usage import add_consul_and_checks, pss_mb
 from tests.lab.servers.consul.consul import ConsulServer, loopback_cluster
 from tests.plugins.left_out import require_part
 from tests.polling import WAIT_LIMIT_S
@@ -62,11 +62,6 @@ class Group:
     title: str
     nodes: Mapping[str, Node]
     consul_traffic: PortCounter
-
-
-def pss_mb(pid: int) -> float:
-    lines = Path(f"/proc/{pid}/smaps_rollup").read_text(encoding="ascii").splitlines()
-    return next(int(line.split()[1]) for line in lines if line.startswith("Pss:")) / 1024
 
 
 def workers_of(agent_pid: int) -> list[int]:

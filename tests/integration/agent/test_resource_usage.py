@@ -19,7 +19,6 @@ from prometheus_client.parser import text_string_to_metric_families
 from agent.demo import client
 from agent.demo.cluster import GROUP, MEMBERS, Cluster
 from agent.web.api import METRICS_CACHE_S
-from tests.bench.resource_usage import pss_mb
 from tests.lab.servers.consul.consul import loopback_cluster
 from tests.plugins.left_out import require_part
 from tests.polling import WAIT_LIMIT_S, eventually_async
@@ -75,6 +74,11 @@ def proc_status(pid: int) -> Mapping[str, int]:
     """Return the numeric fields of /proc/PID/status. Memory is in kB."""
     lines = (line.split() for line in Path(f"/proc/{pid}/status").read_text(encoding="ascii").splitlines())
     return {fields[0].rstrip(":"): int(fields[1]) for fields in lines if len(fields) > 1 and fields[1].isdecimal()}
+
+
+def pss_mb(pid: int) -> float:
+    lines = Path(f"/proc/{pid}/smaps_rollup").read_text(encoding="ascii").splitlines()
+    return next(int(line.split()[1]) for line in lines if line.startswith("Pss:")) / 1024
 
 
 async def request_counts(address: str) -> dict[str, float]:

@@ -255,11 +255,14 @@ def _reads_former_site(ctx: Context) -> bool:
 
 
 def _is_covered_by_watchdog(ctx: Context) -> bool:
-    """Return whether a running watchdog holds an unexpired deadline, or a pause, of the highest epoch that this node has seen."""
+    """Return whether the watchdog has an unexpired deadline, or a pause, of the highest epoch that this node has seen.
+
+    A deadline counts only while the watchdog runs. A pause needs no enforcement, so it counts once the watchdog has confirmed it.
+    """
     fences = ctx.view.fences
     is_armed = fences.armed_deadline is not None and not has_passed(fences.armed_deadline, ctx.now)
     is_superseded = fences.armed_epoch is not None and fences.armed_epoch < ctx.view.highest_epoch
-    return fences.watchdog_alive and (is_armed or fences.paused) and not is_superseded
+    return (fences.paused or (fences.watchdog_alive and is_armed)) and not is_superseded
 
 
 def must_stop_for_bootstrap(ctx: Context) -> bool:

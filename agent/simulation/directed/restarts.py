@@ -89,7 +89,8 @@ def service_restarts_during_pause(scenario: Scenario) -> Script:
 def agent_restarts_during_pause(scenario: Scenario) -> Script:
     """The agent of a paused leader restarts while Consul is down.
 
-    The watchdog remembers the pause, so its old deadline does not apply. The primary must keep running.
+    The watchdog remembers the pause, so its old deadline does not apply. The primary must keep running, also when the watchdog
+    is restarted next.
     """
     yield from scenario.wait_until_stable()
     holder, _, _ = scenario.hosts_by_role()
@@ -104,6 +105,9 @@ def agent_restarts_during_pause(scenario: Scenario) -> Script:
     yield from scenario.wait_until(lambda: holder.database.state is not ServiceState.PRIMARY, 6.0)
     if holder.database.state is not ServiceState.PRIMARY:
         scenario.world.fail("progress-after-heal", "a paused primary was fenced because its agent restarted")
+    for _ in range(3):
+        holder.watchdog.kill()
+        yield scenario.rng.uniform(1.0, 2.0)
     consul.stopped_servers.clear()
     scenario.world.on_topology_change()
     scenario.submit_request(IntentKind.RESUME)

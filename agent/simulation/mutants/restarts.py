@@ -96,3 +96,10 @@ def restart_ignores_suspended_watchdog() -> Patch:
         return ctx.view.fences.watchdog_alive and deadline is not None and not has_passed(deadline, ctx.now)
 
     return patch_everywhere(conditions._is_covered_by_watchdog, is_covered)
+
+
+@mutant("pause-dies-with-the-watchdog", violates="pause-disarms", schedule="restarted-in-a-pause")
+def confirmed_pause_needs_a_running_watchdog() -> Patch:
+    """A restarted agent that cannot read the lease fences a paused primary when its watchdog is restarted."""
+    original = conditions._is_covered_by_watchdog
+    return patch_everywhere(original, lambda ctx: ctx.view.fences.watchdog_alive and original(ctx))

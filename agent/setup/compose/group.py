@@ -169,7 +169,8 @@ def rehearsal_services(adoption: Adoption, origin: Origin, layout: Layout, sidec
     builder = {key: value for key, value in _witness(adoption, layout, sidecar).items() if key in ("image", "pull_policy", "build")}
     member = _member(adoption, origin, layout, adoption.members[0])
     member["environment"]["QUORATE_REHEARSAL"] = "yes"
-    member["volumes"] = [volume for volume in member["volumes"] if not str(volume).startswith(f"{adoption.members[0]}-")]
+    prefix = f"{adoption.members[0]}-"  # its volumes become anonymous, because with `read_only` nothing else there is writable
+    member["volumes"] = [volume.partition(":")[2] if str(volume).startswith(prefix) else volume for volume in member["volumes"]]
     member |= {"networks": Replace({name: {} for name in origin.service.networks}), "depends_on": Replace()}
     return {SIDECAR: builder | {"volumes": [_programs(layout)], "network_mode": "none"}, adoption.members[0]: member}
 

@@ -240,6 +240,7 @@ def test_group_of_the_last_release_is_removed_with_every_row(stack: ShopStack, *
         left_out("an earlier release, needed to test an upgrade", "use a clone with the full history: git fetch --unshallow")
     released.mkdir(exist_ok=True)
     subprocess.run(["/usr/bin/env", "tar", "-x"], input=archive.stdout, check=True, cwd=released, timeout=120)
+    (released / "requirements.lock").write_bytes((ROOT / "requirements.lock").read_bytes())  # the lab has only these wheels
     stack.start()
     stack.shell(f"PYTHONPATH={released} {sys.executable} -P -m agent {ADD_FAILOVER.partition(' ')[2]}; docker compose up -d")
     stack.wait_until_healthy()

@@ -43,6 +43,8 @@ SHARDS = {
     "jobs": _below("integration/", "jobs/"),
     "failover": _below("integration/", "failover/ coordination/ sites/"),
     "routing": _below("integration/", "routing/ preconditions/"),
+    "sources-jobs": _below("integration/monitoring/test_sources.py::*", "backup_ rollout_"),
+    "sources": _below("integration/monitoring/test_", "sources"),
     "monitoring": _below("integration/", "monitoring/ checks/"),
     "integration": _below("", "integration/"),
     "scenarios-etcd": _scenarios("*-etcd"),

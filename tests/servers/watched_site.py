@@ -240,6 +240,12 @@ class WatchedSite:
         for pid in service_pids(str(self.folder / name), os.geteuid()):
             freeze(pid)
 
+    def freeze_replication(self) -> None:
+        """Leave r3 connected, but unable to apply a write. Without that write, it would not be behind."""
+        assert self.group is not None
+        assert self.group.raw_reply("r3", "CLIENT", "PAUSE", "900000", "WRITE") == "+OK\r\n"
+        assert self.group.raw_reply(self.primary, "SET", "unapplied", "1") == "+OK\r\n"
+
     def freeze_watchdog(self) -> None:
         freeze(int((self.folder / "state" / self.primary / "watchdog.lock").read_text(encoding="ascii").split()[0]))
 

@@ -86,6 +86,7 @@ class TestGroup:
     leader: str
     sampler: Sampler
     relays: Mapping[str, Relay] = field(default_factory=dict)
+    name: str = GROUP
 
     @property
     def others(self) -> tuple[str, ...]:
@@ -123,7 +124,7 @@ class TestGroup:
 
     async def status(self, name: str) -> GroupStatus | None:
         document = await client.fetch_status(self.cluster.api[name])
-        return next((group for group in (document.groups if document else ()) if group.name == GROUP), None)
+        return next((group for group in (document.groups if document else ()) if group.name == self.name), None)
 
     async def has_started(self) -> bool:
         """Return whether every agent responds. Fail if an agent or a watchdog keeps exiting."""

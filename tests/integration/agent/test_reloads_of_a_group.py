@@ -59,6 +59,7 @@ async def rename(group: TestGroup, old: str, new: str) -> None:
     assert await quorate(group, group.leader, "pause", old, "--reason", "rename") == 0
     edit(group, lambda tree: tree.update(groups={new: tree["groups"][old]}))
     assert await reload(group, group.leader, *group.others, group.leader) == [REFUSED, 0, 0, 0]
+    group.name = new
     assert await group.wait_healthy() == group.leader
     assert [status.name for status in (await client.fetch_status(group.cluster.api[group.leader])).groups] == [new]
     assert interruptions(group) == before

@@ -39,7 +39,7 @@ def test_data_outlives_the_container(docker: DockerServer, version: int, directo
     for name in ("pg1", "pg2", "pg3"):
         service = SERVICES[name]
         volumes = [f"--volume=v{version}{volume}" for volume in service["volumes"] if volume.startswith(f"{name}:")]
-        run = ("run", "--rm", "--network=none", f"--user={service['user']}", *volumes, image, "/bin/sh", "-c")
+        run = ("run", "--rm", "--network=none", "--user=999:999", *volumes, image, "/bin/sh", "-c")
         file = f"{service['environment']['PGDATA']}.quorate.log"
         docker.cli(*run, f"echo kept > {file}")
         assert docker.cli(*run, f"read line < {file}; echo $line") == "kept"

@@ -26,6 +26,9 @@ from tests.polling import eventually
 NAMES = ("pod-0", "pod-1", "pod-2")
 GROUP = "main"
 NOBODY = 65534
+OPT = Path("/opt")
+PYTHON_DIRECTORIES = (Path(sys.base_prefix), Path(sys.base_prefix).resolve(), Path(sys.prefix).resolve())
+"""A virtual environment may name its interpreter by a path that leads through a symbolic link."""
 DATABASE_PROGRAMS = ("postgres", "initdb", "pg_ctl", "pg_controldata", "pg_waldump", "pg_rewind", "pg_basebackup", "wind-down")
 
 
@@ -34,11 +37,11 @@ def as_user(uid: int) -> tuple[str, ...]:
 
 
 def _open_to_all_users(paths: Sequence[Path]) -> Iterator[str]:
-    """Yield the commands that make these directories reachable on one host, if they are below a private one such as /root."""
-    private = {path: parent for path in paths for parent in path.parents if not parent.stat().st_mode & stat.S_IXOTH}
+    """Yield the commands that give one host its own /opt, and keep these directories reachable there and below a private one."""
+    private = {path: parent for path in paths for parent in path.parents if parent == OPT or not parent.stat().st_mode & stat.S_IXOTH}
     for number, path in enumerate(private):
         yield f"mkdir /run/kept{number}; mount --bind {shlex.quote(str(path))} /run/kept{number}"
-    yield from (f"mount -t tmpfs none {shlex.quote(str(parent))}" for parent in set(private.values()))
+    yield from (f"mount -t tmpfs none {shlex.quote(str(parent))}" for parent in {OPT, *private.values()})
     for number, path in enumerate(private):
         yield f"mkdir -p {shlex.quote(str(path))}; mount --bind /run/kept{number} {shlex.quote(str(path))}"
 
@@ -69,8 +72,8 @@ class Pods:
         commands = [
             "umask 022; mount -t tmpfs none /run; mkdir /run/volume; install -d -m 777 /run/postgresql /run/quorate",
             f"mount --bind {self.volume(name)} /run/volume",
-            *_open_to_all_users([Path(sys.base_prefix).resolve(), Path(sys.prefix).resolve(), ROOT, self._programs.parent]),
-            f"mount --bind {self._image} /opt",
+            *_open_to_all_users([*PYTHON_DIRECTORIES, ROOT, self._programs.parent]),
+            f"mkdir -p /opt/quorate; mount --bind {self._image}/quorate /opt/quorate",
         ]
         result = self.hosts[name].run(["sh", "-ec", "\n".join(commands)])
         assert result.returncode == 0, result.stderr

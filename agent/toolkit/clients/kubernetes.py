@@ -62,7 +62,8 @@ def claim_of(token: str, *path: str) -> object:
     """Return a claim of a JSON Web Token, without verification, or None if it has none. `path` leads through nested objects."""
     try:
         _, payload, _ = token.split(".")
-        value = json.loads(base64.urlsafe_b64decode(payload + "=" * (-len(payload) % 4)))
+        standard = payload.replace("-", "+").replace("_", "/")  # urlsafe_b64decode warns about the other alphabet from Python 3.15 on
+        value = json.loads(base64.b64decode(standard + "=" * (-len(payload) % 4)))
     except (ValueError, RecursionError):
         return None
     for key in path:

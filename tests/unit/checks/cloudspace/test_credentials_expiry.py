@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 
 import pytest
 import trustme
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from checks.cloudspace.credentials import expiry_of_certificate, expiry_of_token, is_near_expiry
@@ -38,6 +38,7 @@ def test_expiry_is_read_from_a_certificate(expires_at: datetime) -> None:
 
 
 @given(st.binary(max_size=200), st.text(max_size=60))
+@example(data=b"", text="0/")
 def test_arbitrary_input_never_breaks_expiry_parsing(data: bytes, text: str) -> None:
     pem = b"-----BEGIN CERTIFICATE-----\n" + base64.b64encode(b"\x30" + data) + b"\n-----END CERTIFICATE-----"
     for expiry in (expiry_of_certificate(data), expiry_of_certificate(pem), expiry_of_token(f"a.{text}.c"), expiry_of_token(text)):

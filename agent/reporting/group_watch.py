@@ -46,6 +46,8 @@ class GroupWatch:
         self.changed_wall_s: float | None = None
         """The time of the last leader change, or None if it is not known."""
         self._leader: str | None = None
+        self._promoted_epoch: int | None = None
+        """The last epoch whose leader has reported that it is the primary."""
         self._is_formed = False
         """Whether the group has served clients. The time before that is not downtime."""
         self._leaderless_since: Instant | None = None
@@ -60,7 +62,7 @@ class GroupWatch:
         view = view_for_display(view, now)
         if record is not None and record.state is LeaseState.HELD:
             self._note_leader(view, record, now, wall_s)
-        observation = self._without_lease(observe_writes(view, wait, now), view, now)
+        observation = self._without_lease(observe_writes(self._without_outdated_report(view), wait, now), view, now)
         unknown_since = self._note_stall(view, now)
         is_doubtful = self._stall is not None and may_be_delayed(self._stall, observation, view, now)
         if self._stall is not None and is_doubtful:
@@ -96,6 +98,15 @@ class GroupWatch:
             self.on_writes(known, view.group.renew_s, is_paused=is_paused, unknown_since=unknown_since, down_since=down_since)
         return self.writes
 
+    def _without_outdated_report(self, view: View) -> View:
+        """Ignore the heartbeat of a new leader whose server accepts writes before its agent has seen the promotion end."""
+        record = view.lease.record
+        probe = view.observation
+        if record is None or record.epoch == self._promoted_epoch or probe is None or not probe.writable or probe.node != record.holder:
+            return view
+        members = {name: member for name, member in view.members.items() if (name, member.state) != (probe.node, ServiceState.STANDBY)}
+        return replace(view, members=members)
+
     def _with_sites(
         self, sites: SiteWatch, observation: WriteObservation, view: View, now: Instant
     ) -> tuple[WriteObservation, Instant | None]:
@@ -127,6 +138,8 @@ class GroupWatch:
             self.changed_wall_s = wall_s
         self._leader = record.holder
         leader = view.members.get(record.holder)
+        if leader is not None and leader.state is ServiceState.PRIMARY:
+            self._promoted_epoch = record.epoch
         if leader is not None and is_fresh(leader, view.group.renew_s, now):  # a stale heartbeat has no reliable time for its position
             self.lag.note(leader.position, leader.heartbeat_at)
 

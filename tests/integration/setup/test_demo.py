@@ -65,5 +65,5 @@ def test_watched_demo_has_checks_at_each_level_and_no_outage_but_the_kill(tmp_pa
     killed = re.search(r"kill +0.0 ms +(\w+)", log.read_text())[1]
     spared = [row for row in uptime["subjects"] if row["kind"] == "check" and row["node"] != killed]
     assert [(row["down_s"], row["outages"]) for row in spared] == [(0, 0)] * 6
-    assert [row["outages"] for row in uptime["subjects"] if row["kind"] == "group"] == [1], uptime["outages"]
+    assert [row["outages"] for row in uptime["subjects"] if row["kind"] == "group"] == [1], json.dumps(uptime["outages"])
     assert set(re.findall(r'^quorate_check_status\{.*level="(\w+)"', metrics, re.MULTILINE)) == {"liveness", "readiness", "deep"}

@@ -18,6 +18,7 @@ from agent.reporting.status import Level
 from agent.reporting.verdict import WAIT_FOR_FAILOVER
 from agent.toolkit.instant import observer_elapsed_s
 from tests.unit.agent.reporting.samples import NOW, WALL_S, document, leading_view, lease, record, renewed
+from tests.unit.agent.reporting.test_write_availability import leader_heartbeat, standby_view
 
 
 def led_by(holder: str, epoch: int) -> View:
@@ -192,3 +193,11 @@ def test_node_that_boots_without_its_coordinator_reports_an_outage(highest_epoch
     later = NOW.after(30)
     writes = watch.observe(replace(view, seen_writing={"pg2": later.after(-1)} if is_contacted else {}), None, later, WALL_S + 30)
     assert (writes.accepts_writes, writes.since) == (accepts_writes, NOW)
+
+
+@pytest.mark.parametrize(("first_state", "accepts_writes"), [(ServiceState.STANDBY, True), (ServiceState.PRIMARY, False)])
+def test_report_of_a_standby_begins_an_outage_only_after_a_report_of_the_promotion(first_state, accepts_writes) -> None:
+    watch = GroupWatch()
+    assert watch.observe(standby_view(members=leader_heartbeat(first_state, age_s=0.5)), None, NOW, WALL_S).accepts_writes
+    newer_than_the_probe = standby_view(members=leader_heartbeat(ServiceState.STANDBY, age_s=0.0))
+    assert watch.observe(newer_than_the_probe, None, NOW, WALL_S).accepts_writes is accepts_writes

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 
-from agent.decision import records, safeguards, sites, suspension
+from agent.decision import records, resume, safeguards, sites, suspension
 from agent.decision.command import (
     BootstrapGroup,
     Command,
@@ -288,7 +288,7 @@ def must_stop_for_resume(ctx: Context) -> bool:
         return False
     if not ctx.is_record_from_this_boot and not ctx.has_takeover_wait_elapsed:
         return False
-    is_possible = not safeguards.takeover_blockers(ctx, assumes_read_only=True) and not safeguards.resume_refusal(ctx)
+    is_possible = not safeguards.takeover_blockers(ctx, assumes_read_only=True) and not resume.resume_refusal(ctx)
     return is_possible and ctx.may_try(StopService)
 
 
@@ -601,7 +601,7 @@ def is_under_operator_control(ctx: Context) -> bool:
     that loses data in a restart.
     """
     request = ctx.pause_intent
-    is_resuming = request is not None and request.kind is IntentKind.RESUME and not safeguards.resume_refusal(ctx)
+    is_resuming = request is not None and request.kind is IntentKind.RESUME and not resume.resume_refusal(ctx)
     return ctx.is_lease_paused and is_paused(ctx) and not is_resuming and has_durable_data(ctx.engine)
 
 

@@ -13,12 +13,12 @@ from agent.decision.group import Durability, FenceLayer
 from agent.decision.lease import MAX_FORCED_EPOCHS, RESERVED_LSN, Acknowledged, Debt, LeaseRecord, LeaseState, Position, Promotion
 from agent.decision.operator import handover_loss
 from agent.decision.replication import acknowledged, durability, required
+from agent.decision.resume import resume_refusal
 from agent.decision.safeguards import (
     is_sealed,
     must_yield_to_votes,
     release_cause,
     reserved_timeline,
-    resume_refusal,
     should_pause,
     switchover_target,
 )

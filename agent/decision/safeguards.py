@@ -9,12 +9,12 @@ from agent.decision.command import SealService, StopService
 from agent.decision.context import Context
 from agent.decision.election.candidate import is_behind_acknowledged, knows_the_timeline
 from agent.decision.election.fitness import has_vip_link
-from agent.decision.election.quorum import is_fresh
 from agent.decision.engine_contract import has_durable_data
 from agent.decision.group import FenceLayer, OnCrash
 from agent.decision.lease import CAUSE_KILLED, LeaseState
 from agent.decision.replication import acknowledged
 from agent.decision.replication.divergence import keeps_failing_to_start
+from agent.decision.resume import is_resuming_as_paused_leader
 from agent.decision.view import IntentKind, ServiceState
 from agent.toolkit.instant import observer_elapsed_s, remaining_s
 
@@ -123,7 +123,7 @@ def takeover_blockers(ctx: Context, *, assumes_read_only: bool = False) -> tuple
         (ctx.has_valid_lease, "this node holds the lease"),
         (ctx.is_shutting_down, "this node is shutting down"),
         (ctx.view.coordination.session is None, "this node has no session"),
-        (record.paused and not _is_resuming_as_paused_leader(ctx), "the group is paused"),
+        (record.paused and not is_resuming_as_paused_leader(ctx), "the group is paused"),
         (ctx.is_promised_to_holder and not ctx.is_holder_by_record, "this node's failsafe acknowledgement to the leader has not expired"),
         (bool(ctx.vetoes), "a former primary still accepts writes"),
         (bool(ctx.debts_to_confirm) and not ctx.is_proven_fenced, "the local service has not been fenced since the forced takeover"),
@@ -134,15 +134,6 @@ def takeover_blockers(ctx: Context, *, assumes_read_only: bool = False) -> tuple
     return tuple(sentence for applies, sentence in reasons if applies)
 
 
-def _is_resuming_as_paused_leader(ctx: Context) -> bool:
-    """Return whether a resume is requested and this node is the paused leader.
-
-    If it has lost track of its lease, it may reacquire it in spite of the pause, because no other node can end that pause.
-    """
-    request = ctx.pause_intent
-    return ctx.is_holder_by_record and request is not None and request.kind is IntentKind.RESUME
-
-
 def is_sealed(ctx: Context) -> bool:
     """Return whether the service would start read-only. The poll of a server that is hung or shutting down does not show that."""
     seal = ctx.view.outcomes.get(SealService.stored_as)
@@ -150,26 +141,6 @@ def is_sealed(ctx: Context) -> bool:
     was_sealed_since = seal is not None and seal.ok and since is not None and observer_elapsed_s(since, seal.ended_at) >= 0
     return ctx.view.service.sealed or (
         was_sealed_since and ctx.state not in (ServiceState.PRIMARY, ServiceState.STANDBY, ServiceState.DOWN)
-    )
-
-
-def resume_refusal(ctx: Context) -> str:
-    """Return why ending the pause would undo an operator's restore, or an empty string if it would not."""
-    record = ctx.record
-    service = ctx.view.service
-    if record is None or not record.paused:
-        return ""
-    for name, member in sorted(ctx.view.members.items()):
-        if member.pending_restore and is_fresh(member, ctx.group.renew_s, ctx.now):
-            return f"Resuming would undo the restore on {name}: {member.pending_restore}"
-    if record.acknowledged is None or service.position is None or service.state is ServiceState.PRIMARY:
-        return ""
-    timeline = service.position.timeline
-    if timeline <= record.acknowledged.timeline or any(promotion.timeline == timeline for promotion in record.promotions):
-        return ""
-    return (
-        f"Resuming would discard the restored data on {ctx.view.node}: it is on timeline {timeline}, which the group has never used."
-        f" To keep it, run `quorate recover {ctx.group.name} --to {ctx.view.node} --restored`"
     )
 
 

@@ -14,7 +14,8 @@ from agent.decision.election.candidate import (
 from agent.decision.election.fitness import late_testers
 from agent.decision.election.quorum import FRESH_PERIODS
 from agent.decision.operator import handover_loss
-from agent.decision.safeguards import resume_refusal, switchover_failure, switchover_target
+from agent.decision.resume import resume_refusal
+from agent.decision.safeguards import switchover_failure, switchover_target
 from agent.decision.view import Intent, IntentKind, ServiceState
 from agent.decision.wording import state_text
 from agent.toolkit.instant import observer_elapsed_s

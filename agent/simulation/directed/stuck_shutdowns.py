@@ -99,6 +99,25 @@ def synchronous_standby_shuts_down_in_a_pause(scenario: Scenario) -> Script:
     yield from _expect_healthy(scenario, "the shutdown was not finished after the pause", 10.0)
 
 
+@directed("shutdown-of-the-paused-leader", plan=default_plan(70.0))
+def paused_leader_shuts_down_after_a_reboot(scenario: Scenario) -> Script:
+    """The paused leader has lost its lease in a reboot, and cannot reacquire it while its server is in a smart shutdown."""
+    yield from scenario.wait_until_stable()
+    holder, _, _ = scenario.hosts_by_role()
+    scenario.submit_request(IntentKind.PAUSE)
+    yield 4.0
+    holder.power_off()
+    scenario.inject_fault("deafen", holder, 6.0)  # its agent cannot read the pause, and starts the server read-only
+    yield 1.0
+    holder.power_on()
+    yield 12.0
+    scenario.inject_fault("hold_up_shutdown", holder)
+    yield 8.0
+    scenario.expect(holder.database.is_stopping, "progress-after-heal", "the agent interfered with the operator's shutdown")
+    scenario.submit_request(IntentKind.RESUME)
+    yield from _expect_healthy(scenario, "the shutdown prevented the resume", 20.0)
+
+
 @directed("shutdown-before-the-bootstrap", plan=default_plan(30.0))
 def standby_shuts_down_before_the_bootstrap(scenario: Scenario) -> Script:
     """A standby is in a smart shutdown when the agents first start, so it cannot confirm the bootstrap."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agent.decision import safeguards
+from agent.decision import resume, safeguards
 from agent.decision.context import Context
 from agent.decision.election import candidate
 from agent.decision.engine_contract import Engine, Loss
@@ -67,7 +67,7 @@ def restored_leader_does_not_wait_for_standbys() -> Patch:
 @mutant("resumed-over-a-restore", violates="pause-disarms", schedule="resumed-before-the-restore")
 def resumes_despite_pending_restore() -> Patch:
     """A resume ends the pause although a point-in-time restore is pending."""
-    return patch_everywhere(safeguards.resume_refusal, lambda _: "")
+    return patch_everywhere(resume.resume_refusal, lambda _: "")
 
 
 @mutant("restored-holder-stays", violates="progress-after-heal", schedule="restored-holder-releases")

@@ -50,6 +50,12 @@ def shutdown_is_finished_in_a_pause() -> Patch:
     return patch_everywhere(stuck_shutdown.is_left_to_the_operator, lambda _ctx: False)
 
 
+@mutant("shutdown-blocks-a-resume", violates="progress-after-heal", schedule="shutdown-of-the-paused-leader")
+def shutdown_blocks_a_resume() -> Patch:
+    """A shutdown is never finished in a pause, even if the pause cannot end before it does."""
+    return patch_everywhere(stuck_shutdown.delays_a_resume, lambda _ctx: False)
+
+
 @mutant("stopping-standby-stays-synchronous", violates="progress-after-heal", schedule="shutdown-in-a-pause")
 def stopping_standby_stays_synchronous() -> Patch:
     """A standby that cannot be promoted, because it is shutting down, stays the only member of the sync set."""

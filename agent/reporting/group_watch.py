@@ -62,7 +62,8 @@ class GroupWatch:
         view = view_for_display(view, now)
         if record is not None and record.state is LeaseState.HELD:
             self._note_leader(view, record, now, wall_s)
-        observation = self._without_lease(observe_writes(self._without_outdated_report(view), wait, now), view, now)
+        is_promoting = record is not None and record.epoch != self._promoted_epoch
+        observation = self._without_lease(observe_writes(view, wait, now, is_promoting=is_promoting), view, now)
         unknown_since = self._note_stall(view, now)
         is_doubtful = self._stall is not None and may_be_delayed(self._stall, observation, view, now)
         if self._stall is not None and is_doubtful:
@@ -97,15 +98,6 @@ class GroupWatch:
             is_paused = record is not None and record.paused
             self.on_writes(known, view.group.renew_s, is_paused=is_paused, unknown_since=unknown_since, down_since=down_since)
         return self.writes
-
-    def _without_outdated_report(self, view: View) -> View:
-        """Ignore the heartbeat of a new leader whose server accepts writes before its agent has seen the promotion end."""
-        record = view.lease.record
-        probe = view.observation
-        if record is None or record.epoch == self._promoted_epoch or probe is None or not probe.writable or probe.node != record.holder:
-            return view
-        members = {name: member for name, member in view.members.items() if (name, member.state) != (probe.node, ServiceState.STANDBY)}
-        return replace(view, members=members)
 
     def _with_sites(
         self, sites: SiteWatch, observation: WriteObservation, view: View, now: Instant

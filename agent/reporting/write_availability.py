@@ -175,13 +175,13 @@ def through_vips(
 # ------------------------------------------------------------------ a single observation
 
 
-def observe_writes(view: View, wait: SyncWait | None, now: Instant) -> WriteObservation:
+def observe_writes(view: View, wait: SyncWait | None, now: Instant, *, is_promoting: bool = False) -> WriteObservation:
     """Return an observation of whether the group accepts writes at `now`.
 
     It describes the member that accepts writes or, if none does, the leader. A member other than the leader can accept writes during a
-    pause, or before it is fenced.
+    pause, or before it is fenced. `is_promoting` means that the leader has yet to report that it is the primary in this epoch.
     """
-    observation = _observe_members(view, wait, now)
+    observation = _observe_members(view, wait, now, is_promoting=is_promoting)
     probe = view.observation
     if probe is None or probe.writable is False or observation.node not in (None, probe.node):
         return observation
@@ -200,10 +200,10 @@ def _without_read_delay(observation: WriteObservation, seen_at: Instant | None, 
     return replace(observation, at=observation.at.earlier(seen_at.after(renew_s)))
 
 
-def _observe_members(view: View, wait: SyncWait | None, now: Instant) -> WriteObservation:
+def _observe_members(view: View, wait: SyncWait | None, now: Instant, *, is_promoting: bool) -> WriteObservation:
     record = view.lease.record
     holder = None if record is None or record.state is not LeaseState.HELD else record.holder
-    observations = {name: _observe_member(name, holder, view, wait, now) for name in sorted(view.group.members)}
+    observations = {name: _observe_member(name, holder, view, wait, now, is_promoting=is_promoting) for name in sorted(view.group.members)}
     accepting = next((observation for observation in observations.values() if observation.accepts_writes), None)
     if accepting is not None:
         return accepting
@@ -215,11 +215,13 @@ def _observe_members(view: View, wait: SyncWait | None, now: Instant) -> WriteOb
     return WriteObservation(None, now, "no member holds the lease", now, accepts_writes=False)
 
 
-def _observe_member(name: str, holder: str | None, view: View, wait: SyncWait | None, now: Instant) -> WriteObservation:
+def _observe_member(
+    name: str, holder: str | None, view: View, wait: SyncWait | None, now: Instant, *, is_promoting: bool
+) -> WriteObservation:
     if name == view.node:
         return _observe_local(view, wait, now)
     if name == holder:
-        return _observe_leader(view, name, now)
+        return _observe_leader(view, name, now, is_promoting=is_promoting)
     member = view.members.get(name)
     if member is None or not is_fresh(member, view.group.renew_s, now):
         return WriteObservation(name, now, "agent is unreachable", accepts_writes=None)
@@ -265,7 +267,7 @@ def _from_heartbeat(member: MemberView, group: GroupSpec) -> WriteObservation:
     return _from_primary(member.name, member.heartbeat_at, member.refusal_cause, member.write_refusal)
 
 
-def _observe_leader(view: View, name: str, now: Instant) -> WriteObservation:
+def _observe_leader(view: View, name: str, now: Instant, *, is_promoting: bool) -> WriteObservation:
     """Determine whether the leader accepts writes, from its agent's report and from this node's own probe of its server.
 
     A report that the leader refuses writes takes precedence, unless it has been promoted since. Otherwise the more recent of the two is
@@ -284,10 +286,9 @@ def _observe_leader(view: View, name: str, now: Instant) -> WriteObservation:
         return reported or WriteObservation(
             name, now, f"agent is unreachable, and {view.node} cannot probe the service", accepts_writes=None
         )
-    is_promoted = (
-        member is not None and member.state is ServiceState.STANDBY and observer_elapsed_s(member.heartbeat_at, probe.probed_at) > 0
-    )
-    if reported is not None and reported.accepts_writes is False and not (probe.writable and is_promoted):
+    if probe.writable and member is not None and _predates_the_promotion(member, probe, is_promoting=is_promoting):
+        reported = None
+    if reported is not None and reported.accepts_writes is False:
         return reported
     if probe.writable:
         is_later = reported is not None and observer_elapsed_s(probe.probed_at, reported.at) > 0
@@ -298,6 +299,11 @@ def _observe_leader(view: View, name: str, now: Instant) -> WriteObservation:
     if view.group.engine == "service" and observer_elapsed_s(probe.since, now) < view.group.terms.ttl_s:
         return WriteObservation(name, now, probe.sentence, accepts_writes=None)  # it keeps its VIP while its agent restarts
     return WriteObservation(name, probe.probed_at, probe.sentence, _failure_start(view, probe), accepts_writes=False)
+
+
+def _predates_the_promotion(leader: MemberView, probe: Observation, *, is_promoting: bool) -> bool:
+    """A server accepts writes before its agent sees the promotion end, so until then even a later heartbeat may call it a standby."""
+    return leader.state is ServiceState.STANDBY and (is_promoting or observer_elapsed_s(leader.heartbeat_at, probe.probed_at) > 0)
 
 
 def _failure_start(view: View, probe: Observation) -> Instant | None:

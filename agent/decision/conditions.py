@@ -600,9 +600,7 @@ def is_under_operator_control(ctx: Context) -> bool:
     If the operator then restarts the service, it should come back as the primary. The result is False for an engine that has no data, or
     that loses data in a restart.
     """
-    request = ctx.pause_intent
-    is_resuming = request is not None and request.kind is IntentKind.RESUME and not resume.resume_refusal(ctx)
-    return ctx.is_lease_paused and is_paused(ctx) and not is_resuming and has_durable_data(ctx.engine)
+    return ctx.is_lease_paused and is_paused(ctx) and not resume.is_resuming(ctx) and has_durable_data(ctx.engine)
 
 
 def may_unseal(ctx: Context) -> bool:

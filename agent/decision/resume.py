@@ -7,13 +7,22 @@ from agent.decision.election.quorum import is_fresh
 from agent.decision.view import IntentKind, ServiceState
 
 
+def is_resuming(ctx: Context) -> bool:
+    """Return whether a resume is requested, and will not be refused."""
+    return _is_requested(ctx) and not resume_refusal(ctx)
+
+
 def is_resuming_as_paused_leader(ctx: Context) -> bool:
     """Return whether a resume is requested and this node is the paused leader.
 
     If it has lost track of its lease, it may reacquire it in spite of the pause, because no other node can end that pause.
     """
+    return ctx.is_holder_by_record and _is_requested(ctx)
+
+
+def _is_requested(ctx: Context) -> bool:
     request = ctx.pause_intent
-    return ctx.is_holder_by_record and request is not None and request.kind is IntentKind.RESUME
+    return request is not None and request.kind is IntentKind.RESUME
 
 
 def resume_refusal(ctx: Context) -> str:

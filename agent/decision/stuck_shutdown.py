@@ -9,7 +9,7 @@ from __future__ import annotations
 from agent.decision.command import FenceService, StopService
 from agent.decision.context import Context
 from agent.decision.election.quorum import unreachable_members
-from agent.decision.resume import is_resuming_as_paused_leader, resume_refusal
+from agent.decision.resume import is_resuming
 from agent.decision.view import IntentKind
 from agent.toolkit.instant import observer_elapsed_s
 
@@ -38,7 +38,7 @@ def is_left_to_the_operator(ctx: Context) -> bool:
 
 def delays_a_resume(ctx: Context) -> bool:
     """Return whether the paused leader must reacquire its lease for a resume, which it cannot do while its server shuts down."""
-    return ctx.held_lease is None and is_resuming_as_paused_leader(ctx) and not resume_refusal(ctx)
+    return ctx.held_lease is None and ctx.is_holder_by_record and is_resuming(ctx)
 
 
 def must_stop(ctx: Context) -> bool:

@@ -98,6 +98,7 @@ class EtcdCluster:
         self.servers = servers
         self.urls = tuple(server.url for server in servers)
         self._options = [] if tls is None else [f"--cacert={tls.ca}", f"--cert={tls.cert}", f"--key={tls.key}"]
+        self._has_root = False
 
     def etcdctl(self, *arguments: str, urls: Sequence[str] = (), stdin: str = "", check: bool = True) -> subprocess.CompletedProcess[str]:
         endpoints = f"--endpoints={','.join(urls or self.urls)}"
@@ -125,14 +126,25 @@ class EtcdCluster:
     def leader(self) -> EtcdServer:
         return next(server for server in self.servers if (status := self.status(server))["leader"] == status["header"]["member_id"])
 
+    def _add_root(self) -> None:
+        """Create the administrator, which must precede every other user.
+
+        etcd 3.5.16 can look up a user in a discarded entry of its read buffer. If another user was written in the same batch, that
+        entry is root before it had its role, and root is denied access just after the next change of a user.
+        """
+        if not self._has_root:
+            self.etcdctl("user", "add", f"root:{ROOT_PASSWORD}")
+            self.etcdctl("user", "grant-role", "root", "root")
+            self._has_root = True
+
     def enable_authentication(self) -> None:
-        self.etcdctl("user", "add", f"root:{ROOT_PASSWORD}")
-        self.etcdctl("user", "grant-role", "root", "root")
+        self._add_root()
         self.etcdctl("auth", "enable")
         self._options.append(f"--user=root:{ROOT_PASSWORD}")
 
     def add_user(self, user: str, password: str, prefix: str, permission: str = "readwrite") -> None:
         """Create a user with only the privilege that docs/etcd.md grants."""
+        self._add_root()
         self.etcdctl("role", "add", user)
         self.etcdctl("role", "grant-permission", user, "--prefix=true", permission, f"{prefix}/")
         self.etcdctl("user", "add", f"{user}:{password}")

@@ -99,13 +99,19 @@ def takeover_record(ctx: Context, cause: str) -> LeaseRecord:
         forced_epochs=(*ctx.record.forced_epochs, *((ctx.record.epoch,) if ctx.can_force_takeover else ()))[-MAX_FORCED_EPOCHS:],
         system_identifier=ctx.record.system_identifier or ctx.view.service.system_identifier,
         cause=cause,
-        acknowledged=None if becomes_sync else ctx.record.acknowledged,
+        acknowledged=None if becomes_sync else _last_acknowledged(ctx, ctx.record),
         paused=ctx.record.paused and bool(resume_refusal(ctx)),
         overrides=ctx.record.overrides,
         has_unprotected_commits=ctx.record.has_unprotected_commits,
         lost_bytes=handover_loss.at_takeover(ctx),
         required=candidate.required_position(ctx.group, ctx.record_for_release(ctx.record), ctx.view.members, ctx.engine, ctx.now),
     )
+
+
+def _last_acknowledged(ctx: Context, record: LeaseRecord) -> Acknowledged | None:
+    """Return the acknowledged position at the end of an epoch. The voters forget a failsafe request once the lease is written again."""
+    reported = acknowledged.failsafe_positions(ctx.view.members, ctx.group.renew_s, ctx.now)
+    return acknowledged.with_failsafe_writes(record, reported, ctx.engine).acknowledged
 
 
 def _inherited_sync_set(ctx: Context) -> tuple[str, ...] | None:
@@ -158,6 +164,7 @@ def released_record(ctx: Context, cause: str) -> LeaseRecord:
         nonce="",
         state=LeaseState.VACATED,
         heir=target,
+        acknowledged=_last_acknowledged(ctx, record),
         lost_bytes=handover_loss.at_release(ctx, target),
         required=candidate.required_position(ctx.group, record, ctx.members_before_fence, ctx.engine, ctx.now),
         final_position=None if (target is None and not ctx.demoted_for) or is_end_unknown else ctx.view.service.position,

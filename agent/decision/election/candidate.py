@@ -471,7 +471,7 @@ def last_leader_position(
     then replayed all its WAL; before that, a rebooted server may still be replaying. A disk that was restored to an earlier state does not
     lower the acknowledged position. If a crash loses unsaved data (Redis), only data that may still exist counts.
     """
-    failsafe_positions = (member.leader_wrote_to or EMPTY_POSITION for member in members.values() if is_fresh(member, group.renew_s, now))
+    failsafe_positions = acknowledged.failsafe_positions(members, group.renew_s, now)
     recorded = max([record.wrote_to or EMPTY_POSITION, *failsafe_positions])
     completed_promotions = [promotion for promotion in record.promotions if not promotion.is_reserved]
     if not engine.survives_a_crash:
@@ -481,7 +481,8 @@ def last_leader_position(
     was_promoted = any(promotion.epoch == record.epoch and promotion.node == record.holder for promotion in completed_promotions)
     is_final = holder is not None and holder.state is ServiceState.STANDBY and holder.stopped_for_epoch == record.epoch
     if holder is not None and is_final and was_promoted:
-        return replace(reported, lsn=reported.lsn + acknowledged.missing_bytes(holder, record))
+        missing = acknowledged.missing_bytes(holder, acknowledged.with_failsafe_writes(record, failsafe_positions, engine))
+        return replace(reported, lsn=reported.lsn + missing)
     return max(reported, recorded)
 
 

@@ -7,16 +7,18 @@ eligible member had reached that position, and a crash cannot take it away. A me
 A restart makes the commits that were still waiting visible to clients. So a leader that keeps its sync set records the end of its own WAL
 before it is promoted again, and throughout a pause, in which an operator may restart it. A standby is eligible again once it has that WAL.
 
-The position is as old as the last renewal. Later writes are protected by a second test: the last primary must not be behind a live standby.
+The position is as old as the last renewal or, in `async`, as the last failsafe request. Later writes are protected by a second test: the
+last primary must not be behind a live standby.
 """
 
 from __future__ import annotations
 
-from collections.abc import Container
+from collections.abc import Container, Mapping
+from dataclasses import replace
 
-from agent.decision.election.quorum import last_heartbeats
+from agent.decision.election.quorum import is_fresh, last_heartbeats
 from agent.decision.engine_contract import Engine, Loss, has_durable_data
-from agent.decision.lease import Acknowledged, LeaseRecord
+from agent.decision.lease import Acknowledged, LeaseRecord, Position
 from agent.decision.replication import required
 from agent.decision.view import MemberView, ServiceState, ServiceView, View
 from agent.toolkit.instant import Instant, observer_elapsed_s
@@ -37,6 +39,20 @@ def next_position(record: LeaseRecord, service: ServiceView, engine: Engine) -> 
         position.timeline,
         max(previous_lsn, flushed_everywhere_lsn) if engine.is_recoverable(flushed_everywhere_lsn) else previous_lsn,
     )
+
+
+def failsafe_positions(members: Mapping[str, MemberView], renew_s: float, now: Instant) -> list[Position]:
+    """Return the positions that the leader has sent to the reachable voters since its last renewal."""
+    return [member.leader_wrote_to for member in members.values() if member.leader_wrote_to is not None and is_fresh(member, renew_s, now)]
+
+
+def with_failsafe_writes(record: LeaseRecord, reported: list[Position], engine: Engine) -> LeaseRecord:
+    """Return the record with the acknowledged position that a renewal would have stored in `async`, instead of a failsafe request."""
+    previous = record.acknowledged
+    if previous is None or record.sync_set is not None:
+        return record
+    lsns = [position.lsn for position in reported if position.timeline == previous.timeline and engine.is_recoverable(position.lsn)]
+    return replace(record, acknowledged=replace(previous, lsn=max([previous.lsn, *lsns])))
 
 
 def before_promotion(record: LeaseRecord, service: ServiceView) -> Acknowledged | None:

@@ -15,7 +15,7 @@ from agent.simulation.directed.schedule import (
     directed_plan,
     reconfigure_host,
 )
-from agent.simulation.plan import HOST_NAMES
+from agent.simulation.plan import HOST_NAMES, Plan
 
 
 def _use_failsafe_then_lose_voter(scenario: Scenario) -> Script:
@@ -47,10 +47,11 @@ def failsafe_leader_cannot_reach_standby(scenario: Scenario) -> Script:
     yield from scenario.expect_other_primary(holder, "commits wait for a healthy standby that is not eligible", within_s=40.0)
 
 
-@directed(
-    "written-by-promises",
-    plan=lambda seed: directed_plan(seed, replace(SPEC_WITH_WITNESS, durability=Durability.ASYNC, max_lag_bytes=20), duration_s=80.0),
-)
+def _small_max_lag_plan(seed: int) -> Plan:
+    return directed_plan(seed, replace(SPEC_WITH_WITNESS, durability=Durability.ASYNC, max_lag_bytes=20), duration_s=80.0)
+
+
+@directed("written-by-promises", plan=_small_max_lag_plan)
 def failsafe_leader_is_lost_beyond_max_lag(scenario: Scenario) -> Script:
     """A leader in failsafe mode writes more than max_lag, and is then lost.
 
@@ -61,6 +62,23 @@ def failsafe_leader_is_lost_beyond_max_lag(scenario: Scenario) -> Script:
     yield 30.0
     holder.power_off()
     yield 20.0
+
+
+@directed("restored-after-failsafe-mode", plan=_small_max_lag_plan)
+def failsafe_leader_is_restored_beyond_max_lag(scenario: Scenario) -> Script:
+    """A leader in failsafe mode writes more than max_lag, and is then restored to the time of its last renewal.
+
+    Those writes are too recent to be required, and only the voters know of them.
+    """
+    yield from _partition_leader_with_witness(scenario)
+    holder, standby, _ = scenario.hosts_by_role()
+    holder.take_snapshot()
+    snapshot = holder.snapshots[-1]
+    yield 13.0
+    holder.restore(snapshot, with_state=False)
+    scenario.reconnect(holder.name, [standby.name, *scenario.world.consul.servers])
+    holder.power_on()
+    yield 30.0
 
 
 @directed("promised-then-cut", plan=default_plan())

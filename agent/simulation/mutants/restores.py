@@ -35,6 +35,12 @@ def acknowledged_position_is_ignored() -> Patch:
     return patch_everywhere(acknowledged.missing_bytes, lambda _member, _record: 0)
 
 
+@mutant("failsafe-writes-not-acknowledged", violates="no-acknowledged-loss", schedule="restored-after-failsafe-mode")
+def failsafe_requests_do_not_raise_acknowledged_position() -> Patch:
+    """A restored leader is compared only with its last renewal, although the voters know that it wrote more in failsafe mode."""
+    return patch_everywhere(acknowledged.with_failsafe_writes, lambda record, _reported, _engine: record)
+
+
 @mutant("restored-standby-elected", violates="quorate-action", schedule="standby-restored")
 def restored_standby_is_elected() -> Patch:
     """A synchronous standby that is behind the acknowledged position takes the lease."""

@@ -83,3 +83,18 @@ def test_older_lease_record_without_an_acknowledged_position_is_still_readable()
     older = json.loads(encode_record(record))
     assert (older.pop("acknowledged"), older["protocol"]) == (["pg1", 3, 4000], 2)
     assert decode_record(json.dumps(older).encode()).acknowledged is None
+
+
+@pytest.mark.parametrize(
+    ("given", "reported", "lsn"),
+    [
+        pytest.param({}, [3, 9000], 9000, id="async"),
+        pytest.param({}, [3, 3000], 4000, id="an older request"),
+        pytest.param({}, [2, 9000], 4000, id="another timeline"),
+        pytest.param({}, [3, WAL_PAGE_BYTES], 4000, id="a page may end inside a record"),
+        pytest.param(SYNC, [3, 9000], 4000, id="sync: the standby may lack it"),
+    ],
+)
+def test_epoch_ends_with_the_position_of_its_last_failsafe_request(given, reported, lsn):
+    ctx = context(merge(merge(LEADER, given), {"members": {"pg2": {"leader_wrote_to": reported}}}))
+    assert records.takeover_record(ctx, "").acknowledged == records.released_record(ctx, "").acknowledged == Acknowledged("pg1", 3, lsn)

@@ -188,6 +188,7 @@ class Groups:
             importlib.import_module("agent.reporting.site_watch")  # now, because the running control loop must not wait for it
         reporter = GroupReporter(parts.audit, parts.metrics, parts.clock, coordinator, parts.state_dir.last_seen(spec.name))
         reporter.drill_note = lambda: parts.drill_note(spec.name)
+        reporter.watch.on_served_without_renewal = lambda wall_s: parts.state_dir.note_served(spec.name, wall_s)
         parts.watches[spec.name] = reporter.watch
         runtime_state.downtime_s = reporter.watch.downtime_s
         runtime_state.outage_start_wall_s = lambda: reporter.watch.outage_start_wall_s

@@ -19,7 +19,7 @@ INITIAL_MARK = HighWaterMark()
 
 @dataclass(frozen=True, slots=True)
 class TimedMark:
-    """A high-water mark with the time at which it was seen, by this host's wall clock."""
+    """A high-water mark with the last time at which it was new or clients were served under it, by this host's wall clock."""
 
     mark: HighWaterMark
     wall_s: float

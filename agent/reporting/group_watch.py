@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
 
 INCONCLUSIVE_PERIODS = 2.5
 """An unknown state is not passed to the listener until the next probe has ended. If that fails, the outage includes this time."""
+MISSED_RENEWAL_PERIODS = 1.5
 
 
 class GroupWatch:
@@ -42,6 +44,9 @@ class GroupWatch:
         self.outage_start_wall_s: float | None = None
         """When the current outage began, or None if there is none or that is unknown."""
         self.on_writes: WritesListener | None = None
+        self.on_served_without_renewal: Callable[[float], None] = lambda _wall_s: None
+        """Receives the time, once in each renewal period. The next agent process would otherwise date an outage from the last renewal."""
+        self._served_noted_at: Instant | None = None
         self.lag = LagWatch()
         self.changed_wall_s: float | None = None
         """The time of the last leader change, or None if it is not known."""
@@ -86,6 +91,8 @@ class GroupWatch:
         self.service = next_availability(self.service, observe_service(view, observation, self.service, now))
         if self._stall is not None:
             self.service = without_time_led(self.service, self._stall, view, now)
+        if self.service.accepts_writes and not is_doubtful:
+            self._note_service(view, now, wall_s)
         downtime_s = self.downtime_s(now)
         self.outage_start_wall_s = round(wall_s - downtime_s, 1) if downtime_s else None
         down_since = None if is_doubtful else self._end_stall(self.service, view.node)
@@ -98,6 +105,16 @@ class GroupWatch:
             is_paused = record is not None and record.paused
             self.on_writes(known, view.group.renew_s, is_paused=is_paused, unknown_since=unknown_since, down_since=down_since)
         return self.writes
+
+    def _note_service(self, view: View, now: Instant, wall_s: float) -> None:
+        """Report that clients are served while the lease is not renewed, as in failsafe mode."""
+        observed_lease = view.lease.observed_lease
+        renew_s = view.group.renew_s
+        if observed_lease is not None and observer_elapsed_s(observed_lease.since, now) < MISSED_RENEWAL_PERIODS * renew_s:
+            return
+        if self._served_noted_at is None or observer_elapsed_s(self._served_noted_at, now) >= renew_s:
+            self._served_noted_at = now
+            self.on_served_without_renewal(wall_s)
 
     def _with_sites(
         self, sites: SiteWatch, observation: WriteObservation, view: View, now: Instant

@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import os
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -171,6 +172,15 @@ class StateDirectory:
         with contextlib.suppress(OSError):
             return TimedMark(self._read_high_water(group), self._high_water_file(group).stat().st_mtime)
         return None
+
+    def note_served(self, group: str, wall_s: float) -> None:
+        """Advance the time that `last_seen` returns, because clients are served although the mark does not change. It does not wait."""
+
+        def set_time() -> None:
+            with contextlib.suppress(OSError):
+                os.utime(self._high_water_file(group), (wall_s, wall_s))
+
+        self._worker.post(set_time)
 
     def _report_reset(self, group: str, cause: str) -> None:
         self._reset_messages[group] = f"the saved state of group {group} {cause} and was reset"

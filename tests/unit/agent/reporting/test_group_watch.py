@@ -65,6 +65,18 @@ def test_restarted_agent_counts_downtime_from_the_last_renewal_that_it_saw(
     )
 
 
+@pytest.mark.parametrize(("state", "expected_s"), [(ServiceState.PRIMARY, [1.5, 2.5, 3.5]), (ServiceState.DOWN, [])])
+def test_service_without_renewals_is_noted_once_in_each_period(state: ServiceState, expected_s: list[float]) -> None:
+    noted_s = []
+    watch = GroupWatch()
+    watch.on_served_without_renewal = lambda wall_s: noted_s.append(wall_s - WALL_S)
+    for elapsed_s in (step / 2 for step in range(8)):
+        view = leading_view()
+        now = NOW.after(elapsed_s)
+        watch.observe(replace(view, service=replace(view.service, state=state, polled_at=now)), None, now, WALL_S + elapsed_s)
+    assert noted_s == expected_s
+
+
 @pytest.mark.parametrize(
     ("mark", "sequence", "downtime_s"),
     [(HighWaterMark(2, 50), 2, 2.0), (HighWaterMark(2, 50), 3, None), (HighWaterMark(1, 50), 1, None), (HighWaterMark(3, 6), 7, 1.5)],

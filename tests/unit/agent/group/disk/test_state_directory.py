@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 import structlog
 
-from agent.decision.high_water_mark import HighWaterMark
+from agent.decision.high_water_mark import HighWaterMark, TimedMark
 from agent.decision.lease_record import Acknowledged, LeaseRecord, LeaseState, Override, Position, Terms
 from agent.group.disk import state_directory as node_state
 from agent.group.disk.state_directory import GroupState, OwnPromotion, SentVote, StateDirectory, TakeoverIntent, Writer
@@ -90,6 +90,16 @@ async def test_each_group_has_its_own_state(open_state_dir: OpenStateDir) -> Non
     await state_dir.save("redis", GroupState(highest=HighWaterMark(9, 9)), durable=True)
     assert state_dir.load("pg").highest == HighWaterMark(3, 700)
     assert state_dir.load("redis").highest == HighWaterMark(9, 9)
+
+
+async def test_service_without_renewals_advances_only_the_time_of_the_mark(open_state_dir: OpenStateDir, monkeypatch) -> None:
+    monkeypatch.setattr(node_state, "HIGH_WATER_TIMEOUT_S", WAIT_LIMIT_S)
+    state_dir = open_state_dir()
+    state_dir.note_served("new", 1000.0)
+    await state_dir.save("pg-main", FULL_STATE, durable=False)
+    state_dir.note_served("pg-main", 2000.0)
+    await state_dir.save("other", FULL_STATE, durable=True)  # waits for the earlier writes
+    assert (state_dir.last_seen("new"), state_dir.last_seen("pg-main")) == (None, TimedMark(FULL_STATE.highest, 2000.0))
 
 
 def test_state_that_was_never_saved_is_marked_as_lost(open_state_dir: OpenStateDir) -> None:

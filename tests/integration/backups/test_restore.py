@@ -15,6 +15,7 @@ from typing import Any
 
 import pytest
 
+from actions.postgres.instance import parse_lsn
 from agent.coordination.heartbeat import decode_heartbeat
 from agent.coordination.local.coordinator import LocalCoordinator
 from agent.decision.operator.order import ASSUME_DOWN_AFTER_S
@@ -22,6 +23,7 @@ from agent.demo.cluster import MEMBERS
 from agent.jobs.record import Job, Placement, Step
 from agent.jobs.store import JobStore
 from agent.toolkit.clock import SystemClock
+from agent.toolkit.text import format_lsn
 from agent.toolkit.time_text import parse_time
 from tests.integration.failover.test_operator_commands import quorate
 from tests.polling import WAIT_LIMIT_S, eventually, eventually_async
@@ -327,7 +329,8 @@ async def test_a_group_is_created_from_its_s3_backup_after_losing_all_hosts(post
             await sql(main, leader, "ALTER SYSTEM SET archive_timeout = 1")
             await sql(main, leader, "SELECT pg_reload_conf()")
             await sql(main, leader, "INSERT INTO t VALUES (1)")
-            segment = await sql(main, leader, "SELECT pg_walfile_name(pg_current_wal_lsn() - 1)")
+            last_byte = format_lsn(parse_lsn(await sql(main, leader, "SELECT pg_current_wal_lsn()")) - 1)
+            segment = await sql(main, leader, f"SELECT pg_walfile_name('{last_byte}')")
             await eventually_async((main.server(leader).data_dir / f"pg_wal/archive_status/{segment}.done").exists)
             assert "not empty" in await run_cli(main, "create", "main", "--from-backup", "--node", "pg1", code=1)
 

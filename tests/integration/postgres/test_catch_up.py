@@ -14,6 +14,7 @@ from actions.postgres.member_slots import create_member_slots
 from actions.postgres.promotion import Promote
 from actions.postgres.rejoin import Copy, Rewind
 from actions.postgres.replication import Follow, StopReceiving, final_position, query_upstream
+from agent.toolkit.text import format_lsn
 from tests.polling import eventually_async
 from tests.servers.postgres import PostgresFailed, PostgresServer, make_server_dir, oldest_and_newest, require_postgres
 from tests.servers.postgres_member import Member, member, new_server, standby_of
@@ -77,7 +78,8 @@ async def test_standby_catches_up_from_the_archive_without_reinit(version: str) 
         a = await stack.enter_async_context(member(primary, "a"))
         await c.do(stop_receiving(c))
         recycle_wal(primary, 10)
-        last = primary.psql("SELECT pg_walfile_name(pg_current_wal_lsn() - 16777216)")
+        one_segment_back = format_lsn(parse_lsn(primary.psql("SELECT pg_current_wal_lsn()")) - (16 << 20))
+        last = primary.psql(f"SELECT pg_walfile_name('{one_segment_back}')")
         await eventually_async((archive / last).exists)
         (archive / "reachable").touch()
         short_timeout = c.with_settings(follow_timeout_s=4.0)

@@ -127,6 +127,11 @@ async def test_each_scheduled_backup_runs_once_per_repository_despite_a_failover
                 assert jobs[2]["results"]["backups"][index]["label"] in labels
 
 
+def has_no_hole(repositories: Repositories) -> bool:
+    numbers = {int(path.name[16:24], 16) for path in repositories.archived(f"{'?' * 24}-") if path.suffix != ".tmp"}
+    return len(numbers) == max(numbers) - min(numbers) + 1
+
+
 async def test_frozen_repository_blocks_neither_failover_nor_the_other_repository(postgres_bin: Path) -> None:
     with SeaweedFS() as s3, Repositories(count=2) as repositories:
         repositories.options |= s3.repository_options(2) | {"io-timeout": "3600", "archive-timeout": "30"}
@@ -143,6 +148,7 @@ async def test_frozen_repository_blocks_neither_failover_nor_the_other_repositor
             await main.group.wait_healthy()
             assert main.group.sampler.overlap_s() <= 0
             await eventually_async(lambda: repositories.archived(last), what="the other repository has the new primary's WAL")
+            await eventually_async(lambda: has_no_hole(repositories), what="it has the WAL that the old primary could not archive")
             assert await asyncio.to_thread(main.restored_rows) == "1,2"
             (first,) = (await run_json(main, "backup", "list", "main", "--repo", "1", "--node", new))["repositories"]
             assert len(first["backups"]) == 1

@@ -61,6 +61,7 @@ async def test_second_group_may_not_take_over_a_live_stanza_and_a_copy_never_wri
             await sql(production, leader, "INSERT INTO t VALUES (1)")
             await run_cli(production, "backup", "run", "main")
             await production.stop_archiver(leader)
+            await eventually_async(lambda: len(repositories.archived("quorate.*.access")) == 2, what="both standbys test the archive")
             before = files_of(repositories)
             spare.group.cluster.start()
 

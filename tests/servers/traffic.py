@@ -191,4 +191,6 @@ async def shop_behind(kind: str, folder: Path, checks=None, *, is_sticky=False, 
             shop.start(node)
         for node in NODES:
             await shop.until(lambda s: all(side.is_healthy for side in s.sides) and all(p.weights == s.weights for p in s.proxies), node)
+        if kind == "nginx":  # after a reload, its old workers still accept connections for a moment, with the empty upstream
+            await eventually_async(lambda: all(len(proxy.workers) == 2 for proxy in proxies), what="the old workers have exited")
         yield shop

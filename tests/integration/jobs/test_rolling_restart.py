@@ -58,6 +58,14 @@ class Operator:
     async def warnings(self) -> list[str]:
         return list((await self.group.wait_for_status(MEMBERS[0])).warnings)
 
+    async def wait_until_without_warnings(self) -> None:
+        """An agent compares the members at most every 5 s, so a warning can outlast its cause."""
+
+        async def has_no_warning() -> bool:
+            return not await self.warnings()
+
+        await eventually_async(has_no_warning, what="the status has no warning")
+
 
 @pytest.fixture
 async def operator(postgres_bin: Path) -> AsyncIterator[Operator]:
@@ -149,7 +157,7 @@ async def test_settings_and_binary_change_under_load_without_a_failed_transactio
                 code, output = await operator.restart("--all")
                 assert code == 0, output
                 assert not operator.pids().items() & before.items()
-                assert await operator.warnings() == []
+                await operator.wait_until_without_warnings()
             assert group.sampler.overlap_s() <= 0
 
 
@@ -191,11 +199,7 @@ async def test_bad_settings_change_nothing_or_stop_the_job_and_the_primary_keeps
     operator.edit(parameters={})
     await operator.reload_all()
     before = operator.pids()
-
-    async def has_no_warning() -> bool:
-        return await operator.warnings() == []
-
-    await eventually_async(has_no_warning, 60, "a setting that was taken back needs no restart")
+    await operator.wait_until_without_warnings()
     code, output = await operator.restart("--pending")
     assert (code, operator.pids()) == (0, before), output
 
@@ -219,11 +223,7 @@ async def test_restart_stops_at_the_first_member_that_locks_clients_out(operator
     code, output = await quorate(group, "config", "reload", "--node", group.leader)
     assert (code, ", ".join(standbys) in output) == (0, True), output
     await operator.reload_all()
-
-    async def has_no_warning() -> bool:
-        return await operator.warnings() == []
-
-    await eventually_async(has_no_warning)
+    await operator.wait_until_without_warnings()
     for node in standbys:  # an edit that was never reloaded takes effect at the restart, after which the standby still streams
         rules = group.cluster.servers[node].config_dir / "pg_hba.conf"
         rules.write_text(f"host all quorate all reject\n{rules.read_text()}")

@@ -34,11 +34,11 @@ SMOKE_SCHEDULES = {
 def assert_caught(mutant: Mutant) -> None:
     with run.quiet():
         seed = CAUGHT_SEEDS.get(mutant.name)
-        if seed is not None and mutants.run_mutated(mutant, seed).violation == mutant.invariant:
-            return
-        result = runner.check_mutant(mutant.name)
-    if not result.caught:
-        pytest.fail(f"{mutant.name} survived {result.runs} runs: {mutant.sentence} {mutant.invariant} should have broken", pytrace=False)
+        if seed is None or mutants.run_mutated(mutant, seed).violation != mutant.invariant:
+            seed = runner.check_mutant(mutant.name).seed
+        if seed is None:
+            pytest.fail(f"{mutant.name} survived: {mutant.sentence} {mutant.invariant} should have broken", pytrace=False)
+        assert mutants.run_seed_for(mutant, seed).violation is None, f"seed {seed} fails without the mutation too"
 
 
 @pytest.mark.parametrize("mutant", SMOKE_MUTANTS, ids=lambda mutant: mutant.name)

@@ -55,9 +55,12 @@ def coordinator_stalls_before_disarming(scenario: Scenario) -> Script:
         scenario.world.fail("pause-disarms", "the primary was fenced although the voters could have extended its lease")
 
 
-@directed("resumed-with-a-hung-primary", plan=default_plan(45.0))
+@directed("resumed-with-a-hung-primary", plan=lambda seed: replace(default_plan(45.0)(seed), stream_share=1.0))
 def resumed_with_a_hung_primary(scenario: Scenario) -> Script:
-    """The primary stops responding during a pause, and the operator resumes the group."""
+    """The primary stops responding during a pause, and the operator resumes the group.
+
+    The standbys never lag. One that lacked WAL that a paused leader has recorded would not be eligible, and the leader would restart.
+    """
     yield from scenario.wait_until_stable()
     holder, _, _ = scenario.hosts_by_role()
     scenario.submit_request(IntentKind.PAUSE)

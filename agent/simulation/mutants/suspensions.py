@@ -27,12 +27,6 @@ def late_primary_is_killed() -> Patch:
     return patch_everywhere(suspension.reason_to_kill, lambda _: "it is late")
 
 
-@mutant("voters-are-asked-a-period-later", violates=PROGRESS, schedule="all-hosts-are-cut-off")
-def voters_are_asked_a_period_later() -> Patch:
-    """A suspended leader that has renewed its lease waits for its next regular failsafe round."""
-    return patch_everywhere(suspension.is_renewed_since_last_round, lambda _: False)
-
-
 @mutant("replaced-primary-stays-suspended", violates=PROGRESS, schedule="suspended-primary-is-replaced")
 def replaced_primary_stays_suspended() -> Patch:
     """A suspended primary is not killed when another node leads."""

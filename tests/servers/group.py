@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from agent.decision.lease import LeaseRecord, decode_record, lease_key
 from agent.demo import client
 from agent.demo import cluster as demo_cluster
 from agent.demo.cluster import GROUP, MEMBERS
@@ -109,6 +110,11 @@ class TestGroup:
             return False
 
         await eventually_async(lambda: asyncio.to_thread(try_freeze), 20, f"{name} is frozen while it writes nothing")
+
+    def lease_record(self) -> LeaseRecord:
+        with closing(sqlite3.connect(self.cluster.coordination, timeout=WAIT_LIMIT_S)) as db:
+            (value,) = db.execute("SELECT value FROM entries WHERE key LIKE '%' || ?", (lease_key(GROUP),)).fetchone()
+        return decode_record(value)
 
     def _is_store_writable(self) -> bool:
         with closing(sqlite3.connect(self.cluster.coordination, timeout=1, isolation_level=None)) as db:

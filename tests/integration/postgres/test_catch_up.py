@@ -105,7 +105,7 @@ async def test_standby_replaying_local_wal_can_follow_a_busy_leader(version: str
 
         async def write_continuously() -> None:
             while not ended.is_set():
-                await a.session.rows("INSERT INTO w SELECT 1, 'a' RETURNING 1")
+                await a.session.rows("INSERT INTO public.w SELECT 1, 'a' RETURNING 1")
 
         writing = asyncio.create_task(write_continuously())
         try:

@@ -109,6 +109,7 @@ async def test_changed_names_empty_the_sync_set_until_a_standby_has_caught_up(po
             for receiver in receivers:
                 os.kill(receiver, signal.SIGCONT)
         await status_when(group, group.leader, lambda s: s.sync_set, "a standby has qualified again")
+        await group.eventually(lambda: not group.lease_record().has_unprotected_commits, "a renewal has recorded that it has every commit")
         assert await lost_bytes_in_failover_from(group, group.leader) == 0
         assert servers[await group.new_leader()].psql("SELECT count(*) FROM only_here") == "0"
 

@@ -222,12 +222,13 @@ def _find_kubernetes() -> Path | None:
     return program if (bin_dir / "etcd").exists() and (bin_dir / "kube-scheduler").exists() else None
 
 
-def _python_part(name: str, purpose: str, program: Path, *requirements: str) -> Part:
-    """Define a program from PyPI that has a virtualenv of its own, in whose `bin` it is."""
+def _python_part(name: str, purpose: str, program: Path, *requirements: str, python_version: str = "") -> Part:
+    """Define a program from PyPI that has a virtualenv of its own, in whose `bin` it is. `python_version` selects one of conda-forge."""
     python = program.with_name("python")
 
     def obtain(_: LogFunction) -> None:
-        run(sys.executable, "-m", "venv", "--clear", str(program.parents[1]), timeout_s=120)
+        base = _conda_python(python_version) if python_version else sys.executable
+        run(str(base), "-m", "venv", "--clear", str(program.parents[1]), timeout_s=120)
         run(str(python), "-m", "pip", "install", "--quiet", *requirements, error_prefix="ERROR:")
 
     return Part(
@@ -238,6 +239,13 @@ def _python_part(name: str, purpose: str, program: Path, *requirements: str) -> 
         obtain=obtain,
         cost=f"pip install {' '.join(requirements)} (into its own virtualenv in the cache, about 20 s)",
     )
+
+
+def _conda_python(version: str) -> Path:
+    directory = versions_directory() / f"python-{version}"
+    if not directory.is_dir():
+        install_environment(directory, f"python={version}")
+    return directory / "bin/python3"
 
 
 def _find_repmgr() -> Path | None:
@@ -356,9 +364,12 @@ def _conda_server(system: str, version: str) -> Part:
     )
 
 
-def _ansible(version: str) -> Part:
-    program = versions_directory() / f"ansible-{version}/bin/ansible-playbook"
-    return _python_part(f"ansible-core {version}", "run the role", program, f"ansible-core=={version}.*")
+def _ansible(end: End) -> Part:
+    """Each release of ansible-core runs on only about three releases of Python."""
+    version = version_of("ansible-core", end)
+    python = version_of("Python", end)
+    program = versions_directory() / f"ansible-{version}-python-{python}/bin/ansible-playbook"
+    return _python_part(f"ansible-core {version}", "run the role", program, f"ansible-core=={version}.*", python_version=python)
 
 
 def _packages_for_debian_12(name: str, purpose: str, release: str) -> Part:
@@ -398,7 +409,7 @@ PARTS: Mapping[str, Part] = {
         _packages_for_debian_12("etcd packages", "install Debian's etcd on those hosts", "bookworm"),
         _packages_for_debian_12("Debian 13 packages", "upgrade those hosts from Debian 12", "trixie"),
         *(_conda_server(system, version_of(system, end)) for system in CONDA_SERVERS for end in ENDS),
-        *(_ansible(version_of("ansible-core", end)) for end in ENDS),
+        *(_ansible(end) for end in ENDS),
         Part(
             name="Postgres",
             purpose="fail over the servers that the distribution ships",

@@ -57,6 +57,7 @@ def released_package(tmp_path: Path) -> Path:
     checkout = tmp_path / "released"
     checkout.mkdir()
     subprocess.run(["/usr/bin/env", "tar", "-x"], input=archive.stdout, check=True, cwd=checkout, timeout=120)
+    shutil.copy(ROOT / "requirements.lock", checkout)  # only its wheels are available
     return build_package(checkout / "build", DEBIAN_PYTHONS[:1], checkout)
 
 

@@ -111,9 +111,12 @@ class TestGroup:
 
         await eventually_async(lambda: asyncio.to_thread(try_freeze), 20, f"{name} is frozen while it writes nothing")
 
-    def lease_record(self) -> LeaseRecord:
+    def stored_values(self, pattern: str) -> list[bytes]:
         with closing(sqlite3.connect(self.cluster.coordination, timeout=WAIT_LIMIT_S)) as db:
-            (value,) = db.execute("SELECT value FROM entries WHERE key LIKE '%' || ?", (lease_key(GROUP),)).fetchone()
+            return [value for (value,) in db.execute("SELECT value FROM entries WHERE key GLOB ?", (pattern,))]
+
+    def lease_record(self) -> LeaseRecord:
+        (value,) = self.stored_values(lease_key(GROUP))
         return decode_record(value)
 
     def _is_store_writable(self) -> bool:

@@ -7,9 +7,7 @@ import json
 import shlex
 import shutil
 import signal
-import sqlite3
 import sys
-from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -249,17 +247,12 @@ async def test_member_absent_during_a_restore_keeps_its_data(postgres_bin: Path)
 
 def open_job(main: BackedUpGroup) -> Any:
     """Return the open job, or None. It is read from the coordinator's file, because a step can be shorter than a CLI start."""
-    return next(map(json.loads, stored_values(main, "_jobs/open/main")), None)
+    return next(map(json.loads, main.group.stored_values("_jobs/open/main")), None)
 
 
 def reports_no_data(heartbeat: bytes) -> bool:
     value = decode_heartbeat("", heartbeat)
     return value is not None and value.member.epoch_state is not None and value.member.epoch_state.is_empty
-
-
-def stored_values(main: BackedUpGroup, key: str) -> list[bytes]:
-    with closing(sqlite3.connect(main.group.cluster.coordination, timeout=WAIT_LIMIT_S)) as database:
-        return [value for (value,) in database.execute("SELECT value FROM entries WHERE key GLOB ?", (key,))]
 
 
 async def test_a_restore_that_cannot_succeed_leaves_the_group_untouched(postgres_bin: Path) -> None:
@@ -346,7 +339,7 @@ async def test_a_group_is_created_from_its_s3_backup_after_losing_all_hosts(post
             cluster.start()
 
             if lost == "hosts":
-                await eventually_async(lambda: all(reports_no_data(value) for value in stored_values(main, "main/members/*")))
+                await eventually_async(lambda: all(reports_no_data(value) for value in main.group.stored_values("main/members/*")))
             output = await run_cli(main, "create", "main", "--from-backup", "--repo", "2", "--node", "pg1")
             if lost == "hosts":
                 await run_cli(main, *output.partition(": quorate ")[2].split(), *CONFIRMED)

@@ -58,13 +58,13 @@ class Operator:
     async def warnings(self) -> list[str]:
         return list((await self.group.wait_for_status(MEMBERS[0])).warnings)
 
-    async def wait_until_without_warnings(self) -> None:
+    async def wait_until_without_warnings(self, within_s: float = WAIT_LIMIT_S) -> None:
         """An agent compares the members at most every 5 s, so a warning can outlast its cause."""
 
         async def has_no_warning() -> bool:
             return not await self.warnings()
 
-        await eventually_async(has_no_warning, what="the status has no warning")
+        await eventually_async(has_no_warning, within_s, "the status has no warning")
 
 
 @pytest.fixture
@@ -157,7 +157,7 @@ async def test_settings_and_binary_change_under_load_without_a_failed_transactio
                 code, output = await operator.restart("--all")
                 assert code == 0, output
                 assert not operator.pids().items() & before.items()
-                await operator.wait_until_without_warnings()
+                await operator.wait_until_without_warnings(within_s=15)
             assert group.sampler.overlap_s() <= 0
 
 
@@ -199,7 +199,7 @@ async def test_bad_settings_change_nothing_or_stop_the_job_and_the_primary_keeps
     operator.edit(parameters={})
     await operator.reload_all()
     before = operator.pids()
-    await operator.wait_until_without_warnings()
+    await operator.wait_until_without_warnings(within_s=60)  # a setting that was taken back needs no restart
     code, output = await operator.restart("--pending")
     assert (code, operator.pids()) == (0, before), output
 

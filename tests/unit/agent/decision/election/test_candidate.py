@@ -13,6 +13,7 @@ from tests.scenarios.values import merge
 
 STOPPED = {"stopped_for_epoch": 7, "upstream": "none"}
 VACANT: Mapping[str, Any] = {"lease": {"state": "vacated"}, "service": STOPPED, "members": {"pg3": STOPPED}}
+REPORTED_IN_FAILSAFE = {"leader_wrote_to": [3, 9000]}
 
 
 def ranking_with(change: Mapping[str, Any]) -> Ranking:
@@ -145,9 +146,14 @@ def test_objection_warns_of_an_agent_that_ignores_the_required_position() -> Non
 
 
 def test_lag_is_measured_from_the_position_in_a_failsafe_request() -> None:
-    reported = {"leader_wrote_to": [3, 9000]}
-    assert ranking_with({"members": {"pg3": reported}}).order == ()
-    assert ranking_with({"members": {"pg3": {**reported, "heard": "60s ago", "position": [3, 5000]}}}).order == ("pg2",)
+    assert ranking_with({"members": {"pg3": REPORTED_IN_FAILSAFE}}).order == ()
+    assert ranking_with({"members": {"pg3": {**REPORTED_IN_FAILSAFE, "heard": "60s ago", "position": [3, 5000]}}}).order == ("pg2",)
+
+
+def test_restored_primary_does_not_lower_the_position_of_its_failsafe_requests() -> None:
+    restored = {"state": "standby", "position": [3, 4500], **STOPPED}
+    ctx = context(merge(VACANT, {"lease": {"acknowledged": ["pg1", 3, 4000]}, "members": {"pg1": restored, "pg3": REPORTED_IN_FAILSAFE}}))
+    assert candidate.last_leader_position(ctx.group, ctx.record, ctx.view.members, ctx.engine, ctx.now).lsn == 9000
 
 
 def test_unhealthy_standby_is_eligible_if_the_only_healthy_one_lags_too_far() -> None:

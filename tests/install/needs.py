@@ -234,7 +234,7 @@ def _python_part(name: str, purpose: str, program: Path, *requirements: str, pyt
     return Part(
         name=name,
         purpose=purpose,
-        hint=f"python -m tests.install.needs {name} installs it from PyPI",
+        hint=f"python -m tests.install.needs '{name}' installs it from PyPI" + (", with micromamba on PATH" if python_version else ""),
         find=lambda: program if program.exists() and python.exists() else None,
         obtain=obtain,
         cost=f"pip install {' '.join(requirements)} (into its own virtualenv in the cache, about 20 s)",

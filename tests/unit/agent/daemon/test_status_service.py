@@ -315,7 +315,8 @@ async def test_watchdog_greeting_appears_in_the_document(status_harness: StatusH
         assert status.pid == client.greeting.pid
         os.setpriority(os.PRIO_PROCESS, client.greeting.pid, 19)
         assert service.status().watchdog == replace(status, niceness=19)
-        for protection in (status.memory_locked, status.real_time, status.oom_protected):
+        real_time = status.real_time.removesuffix(f"; it runs at nice {status.niceness} instead")
+        for protection in (status.memory_locked, real_time, status.oom_protected):
             assert protection in {"yes", "Operation not permitted", "Permission denied", "Cannot allocate memory"}
         assert status.device == f"cannot open {tmp_path / 'none'}: No such file or directory"
     finally:

@@ -78,7 +78,7 @@ def test_search_without_violations_exits_0_with_a_report(quorate: Run) -> None:
 @pytest.mark.extended
 @pytest.mark.usefixtures("short_runs")
 def test_json_is_one_object_on_one_line(quorate: Run) -> None:
-    result = quorate("simulate", "--runs", "3", "--seed", "5", "--output", "json")
+    result = quorate("simulate", "--runs", "3", "--seed", "5", "--jobs", "1", "--output", "json")
     report = json.loads(result.out.splitlines()[-1])
     assert len(result.out.splitlines()) == 1
     assert {name: report[name] for name in ("runs", "violations", "seed", "mutants")} == {
@@ -230,7 +230,7 @@ def test_interrupt_exits_130_with_a_partial_report(quorate: Run, monkeypatch: py
             raise KeyboardInterrupt
 
     monkeypatch.setattr(simulation_view.Progress, "update", stop)
-    result = quorate("simulate", "--runs", "100", "--output", "json")
+    result = quorate("simulate", "--runs", "100", "--jobs", "1", "--output", "json")
     report = json.loads(result.out)
     assert (result.code, report["runs"], report["interrupted"]) == (130, 2, True)
 

@@ -1,13 +1,20 @@
 about: >-
   A server outside the group has a replication slot on the leader. Every member maintains that slot, so it exists after a failover, and no
-  disk fills up (sync).
+  disk fills up (sync). Before Postgres 15, the slot is created only after a promotion.
 start: {leader: h1}
 group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, postgres: {keep_slots: [dr_site]}}
 steps:
   - at: 1s
     host: [h1, h2, h3]
-    shell: "until test -n \"$(psql -XAtc \"SELECT restart_lsn FROM pg_replication_slots WHERE slot_name = 'dr_site'\")\"; do sleep 0.5; done"
+    shell: |
+      if [[ $QUORATE_NODE = h1 || $(sql 'SHOW server_version_num') -ge 150000 ]]; then
+        eventually prints t sql "SELECT restart_lsn IS NOT NULL FROM pg_replication_slots WHERE slot_name = 'dr_site'"
+      fi
   - {after: whole, fault: kill_service, host: leader}
-  - {after: takeover, host: leader, shell: "test $(psql -XAtc \"SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'dr_site'\") = 1"}
+  - after: takeover
+    host: leader
+    shell: |
+      has_slot() { prints 1 sql "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'dr_site'"; }
+      if (($(sql 'SHOW server_version_num') >= 150000)); then has_slot; else eventually has_slot; fi
 until: whole
 expect: {outage_s_max: 3, acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 1, all_streaming: true}

@@ -21,6 +21,7 @@ def catch_only_first(mutant: object, seeds: range) -> MutantSearchResult:
 
 
 @pytest.mark.extended
+@pytest.mark.filterwarnings("ignore:This process .* is multi-threaded")  # those threads are pytest's, and the workers do not use them
 def test_each_mutant_is_reported_with_its_number_of_runs(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(runner, "search_for_violation", catch_only_first)
     results: list[MutantResult] = []

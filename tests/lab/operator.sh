@@ -26,6 +26,9 @@ psql() {
 # sql STATEMENT
 sql() { psql -XAtq -v ON_ERROR_STOP=1 -c "$1"; }
 
+# is_postgres_before MAJOR_VERSION
+is_postgres_before() { (($(sql 'SHOW server_version_num') < $1 * 10000)); }
+
 # redis WORD...
 redis() { redis-cli -s "$SOCKET" "$@"; }
 

@@ -7,7 +7,7 @@ steps:
   - at: 1s
     host: [h1, h2, h3]
     shell: |
-      if [[ $QUORATE_NODE = h1 || $(sql 'SHOW server_version_num') -ge 150000 ]]; then
+      if [[ $QUORATE_NODE = h1 ]] || ! is_postgres_before 15; then
         eventually prints t sql "SELECT restart_lsn IS NOT NULL FROM pg_replication_slots WHERE slot_name = 'dr_site'"
       fi
   - {after: whole, fault: kill_service, host: leader}
@@ -15,6 +15,6 @@ steps:
     host: leader
     shell: |
       has_slot() { prints 1 sql "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'dr_site'"; }
-      if (($(sql 'SHOW server_version_num') >= 150000)); then has_slot; else eventually has_slot; fi
+      if is_postgres_before 15; then eventually has_slot; else has_slot; fi
 until: whole
 expect: {outage_s_max: 3, acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 1, all_streaming: true}

@@ -30,6 +30,7 @@ steps:
       sql "CREATE DATABASE template0"
       sql "CREATE DATABASE shop TEMPLATE template0 LOCALE 'en_US.utf8' ENCODING UTF8"
       sql "CREATE DATABASE german TEMPLATE template0 LOCALE 'de_DE.utf8' ENCODING UTF8"
+      if is_postgres_before 15; then PGDATABASE=shop sql "SELECT pg_import_system_collations('pg_catalog')"; fi
       PGDATABASE=shop sql "CREATE EXTENSION pg_trgm; CREATE TABLE users (name text PRIMARY KEY)"
       sql "CREATE ROLE unused; ALTER ROLE unused SET session_preload_libraries = 'absent'"
       refused quorate switchover main --yes
@@ -51,7 +52,11 @@ steps:
       eventually prints "['critical']" status "[f['severity'] for f in findings if 'shop.public.users_pkey' in f['sentence'] and not f['member']]"
       quorate status main
       PGDATABASE=shop sql "REINDEX INDEX users_pkey"
-      sql "ALTER DATABASE shop REFRESH COLLATION VERSION; ALTER DATABASE german REFRESH COLLATION VERSION"
+      if is_postgres_before 15; then
+        PGDATABASE=shop sql 'ALTER COLLATION "en_US.utf8" REFRESH VERSION'
+      else
+        sql "ALTER DATABASE shop REFRESH COLLATION VERSION; ALTER DATABASE german REFRESH COLLATION VERSION"
+      fi
       eventually prints False status "any(f['name'] == 'postgres_collations' for f in findings)"
 until: 1s
 expect: {acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 1}

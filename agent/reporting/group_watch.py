@@ -77,18 +77,11 @@ class GroupWatch:
         if (sites := self.sites_of(view)) is not None:
             observation, withdrawn_since = self._with_sites(sites, observation, view, now)
             unknown_since = withdrawn_since or unknown_since
-        last_write_at = None
-        if self._last_seen is not None and record is not None and observation.accepts_writes is not None:
-            last_write_at = _outage_start_before_restart(self._last_seen, view, observation, now, wall_s)
-            self._last_seen = None
-        if observation.accepts_writes is False and (self.service is None or self.service.last_write_at is None):
-            last_write_at = last_write_at or _reported_outage_start(view, now)
-        if last_write_at is not None:
-            self.writes = self.service = WriteAvailability(
-                observation.node, last_write_at, accepts_writes=False, last_write_at=last_write_at
-            )
+        restart_s = self._inherit_outage(view, observation, now, wall_s)
         self.writes = next_availability(self.writes, observation)
         self.service = next_availability(self.service, observe_service(view, observation, self.service, now))
+        if restart_s > 0:
+            self.service = _ended_during_restart(self.service, restart_s)
         if self._stall is not None:
             self.service = without_time_led(self.service, self._stall, view, now)
         if self.service.accepts_writes and not is_doubtful:
@@ -105,6 +98,22 @@ class GroupWatch:
             is_paused = record is not None and record.paused
             self.on_writes(known, view.group.renew_s, is_paused=is_paused, unknown_since=unknown_since, down_since=down_since)
         return self.writes
+
+    def _inherit_outage(self, view: View, observation: WriteObservation, now: Instant, wall_s: float) -> float:
+        """Continue an outage that began before this agent started. The first conclusive call returns for how long no agent was running."""
+        last_write_at = None
+        restart_s = 0.0
+        if self._last_seen is not None and view.lease.record is not None and observation.accepts_writes is not None:
+            last_write_at = _outage_start_before_restart(self._last_seen, view, observation, now, wall_s)
+            restart_s = wall_s - self._last_seen.wall_s
+            self._last_seen = None
+        if observation.accepts_writes is False and (self.service is None or self.service.last_write_at is None):
+            last_write_at = last_write_at or _reported_outage_start(view, now)
+        if last_write_at is not None:
+            self.writes = self.service = WriteAvailability(
+                observation.node, last_write_at, accepts_writes=False, last_write_at=last_write_at
+            )
+        return restart_s
 
     def _note_service(self, view: View, now: Instant, wall_s: float) -> None:
         """Report that clients are served while the lease is not renewed, as in failsafe mode."""
@@ -230,6 +239,15 @@ def _outage_start_before_restart(
         return None
     start_wall_s = inherited_wall_s or last_seen.wall_s + (0.0 if has_just_taken else view.group.renew_s / 2)
     return now.after(min(0.0, start_wall_s - wall_s))
+
+
+def _ended_during_restart(service: WriteAvailability, restart_s: float) -> WriteAvailability:
+    """Date the end of an outage to the middle of the time in which this agent was not running, which halves the largest error."""
+    if service.last_outage is None:
+        return service
+    start, end = service.last_outage
+    unobserved_s = min(restart_s, observer_elapsed_s(start, end))
+    return replace(service, last_outage=(start, end.after(-unobserved_s / 2)))
 
 
 def _doubt_since(service: WriteAvailability) -> Instant | None:

@@ -90,14 +90,19 @@ def test_leader_whose_agent_died_just_after_it_wrote_the_lease_counts_from_the_s
 
 @pytest.mark.parametrize(
     ("state", "restart_s", "downtime_s", "ended_s"),
-    [(ServiceState.DOWN, 240.0, 300.0, None), (ServiceState.PRIMARY, 1.0, 0.0, 300.0), (ServiceState.PRIMARY, 240.0, 0.0, None)],
+    [
+        pytest.param(ServiceState.DOWN, 240.0, 300.0, None, id="it goes on"),
+        pytest.param(ServiceState.PRIMARY, 2.0, 0.0, 299.0, id="it has ended during a short restart"),
+        pytest.param(ServiceState.PRIMARY, 240.0, 0.0, None, id="its end is unknown"),
+    ],
 )
 def test_restarted_agent_continues_the_outage_that_it_had_seen(state, restart_s, downtime_s, ended_s) -> None:
     view = leading_view()
     service = replace(view.service, state=state, since=None, polled_at=NOW)
     view = replace(view, lease=lease(replace(record(), epoch=3, sequence=7)), service=service, inherited_outage_wall_s=WALL_S - 300)
     watch = GroupWatch(TimedMark(HighWaterMark(3, 7), WALL_S - restart_s))
-    ended = watch.observe(view, None, NOW, WALL_S).last_outage
+    watch.observe(view, None, NOW, WALL_S)
+    ended = watch.service.last_outage
     assert (watch.downtime_s(NOW), ended and observer_elapsed_s(*ended)) == (downtime_s, ended_s)
     assert watch.outage_start_wall_s == (WALL_S - downtime_s if downtime_s else None)
 

@@ -124,6 +124,7 @@ def test_the_watchdog_fences_on_a_busy_host() -> None:
     command = [sys.executable, "-m", "tests.lab", "fences", *WITH_ETCD, "--runs", "1", "--output", "json"]
     result = subprocess.run(command, check=False, capture_output=True, text=True, cwd=ROOT, timeout=250)
     assert result.returncode in (0, 1), result.stderr + result.stdout
+    assert result.stdout, result.stderr
     (after_ms,) = json.loads(result.stdout.splitlines()[-1])["after_ms"]
     assert after_ms >= 0, "the watchdog must not fence before the deadline"
 

@@ -16,6 +16,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from agent.demo.throwaway_postgres import processes_in
+from agent.toolkit.system.linux import pidfd_open
 from agent.watchdog.protocol import SOCKET_FILE, GroupReport, Report, Status, decode_reply, encode
 from tests.lab.host import LabHost
 from tests.lab.lab import Lab, ProgressCallback
@@ -124,7 +125,7 @@ def _wait_for_postgres_exit(host: LabHost, deadline_ns: int) -> int:
 
 def _open_pidfd(pid: int) -> int | None:
     try:
-        return os.pidfd_open(pid)
+        return pidfd_open(pid)
     except ProcessLookupError:
         return None
 

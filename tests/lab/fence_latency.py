@@ -1,22 +1,19 @@
 """Measures the watchdog's fencing latency repeatedly, on a host whose CPUs are busy and whose memory is nearly full.
 
-The agent is frozen, so it stops extending the deadline, which the watchdog reports. The latency runs from that deadline until the last
-Postgres process is gone, as seen from outside, so it includes the delay of this measuring process. A group of one host is sufficient.
+The agent is frozen, so it stops extending the deadline, which the watchdog reports. The latency runs from that deadline until every
+Postgres process is stopped or gone, as seen from outside, so it includes the delay of this measuring process. One host is sufficient.
 """
 
 from __future__ import annotations
 
 import os
-import select
 import socket
 import time
-from collections.abc import Callable
-from contextlib import ExitStack
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from agent.demo.throwaway_postgres import processes_in
-from agent.toolkit.system.linux import pidfd_open
 from agent.watchdog.protocol import SOCKET_FILE, GroupReport, Report, Status, decode_reply, encode
 from tests.lab.host import LabHost
 from tests.lab.lab import Lab, ProgressCallback
@@ -39,19 +36,16 @@ MIN_MEMORY_SHARE = 0.86
 LOOPS_PER_CORE = 2
 RECOVERY_TIMEOUT_S = 90.0
 STEP_TIMEOUT_S = 20.0
+POLL_S = 0.001
 MAX_REPLY_BYTES = 1 << 16
 
 
 @dataclass
 class FenceLatencies:
-    """The measurements of each fence.
-
-    `after_ms` runs from the deadline until the last process is gone. `took_ms` is the duration of the kill as the watchdog reports it.
-    """
+    """The measurements of each fence. `after_ms` runs from the deadline until no process of Postgres runs."""
 
     load: str = ""
     after_ms: list[float] = field(default_factory=list)
-    took_ms: list[float] = field(default_factory=list)
     memory_used: list[float] = field(default_factory=list)
 
     @property
@@ -90,44 +84,42 @@ def _measure_once(host: LabHost, fences: FenceLatencies) -> None:
     if armed is None:
         raise LabFailed("the watchdog had no deadline when the agent was frozen")
     fences.memory_used.append(round(host.faults.memory_used() or 0.0, 3))
-    gone_ns = _wait_for_postgres_exit(host, armed.boot_ns)
-    fences.after_ms.append(round((gone_ns - armed.boot_ns) / 1e6, 1))
-    _wait(lambda: _watchdog_report(host).fences > armed.fences, STEP_TIMEOUT_S, "the watchdog counts its fence")
-    fences.took_ms.append(_watchdog_report(host).last_fence_ms)
+    stopped_ns = _wait_until_postgres_stops(host, armed.boot_ns)
+    fences.after_ms.append(round((stopped_ns - armed.boot_ns) / 1e6, 1))
 
 
 def _agent_process_state(host: LabHost) -> str:
-    """Return the agent's process state from /proc, such as "T" for stopped."""
     for pid in host.host.processes():
         args = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
         if args[1:4] == [b"-m", b"agent", b"agent"]:
-            return Path(f"/proc/{pid}/stat").read_text(encoding="utf-8").rpartition(")")[2].split()[0]
+            return _process_state(pid)
     return ""
 
 
-def _wait_for_postgres_exit(host: LabHost, deadline_ns: int) -> int:
-    """Wait until no Postgres process is left, and return that time."""
+def _process_state(pid: int) -> str:
+    """Return a process's state from /proc, such as "T" for stopped, or an empty string if it is gone."""
+    try:
+        return Path(f"/proc/{pid}/stat").read_text(encoding="utf-8").rpartition(")")[2].split()[0]
+    except (FileNotFoundError, ProcessLookupError):
+        return ""
+
+
+def _wait_until_postgres_stops(host: LabHost, deadline_ns: int) -> int:
+    """Wait until every Postgres process is stopped or gone, and return that time. Listing them is slow, so only known ones are polled."""
     assert host.server is not None
+    running: list[int] = []
+    stopped_ns = now_ns()
     while now_ns() < deadline_ns + int(STEP_TIMEOUT_S * 1e9):
-        pids = processes_in(host.server.data_dir)
-        if not pids:
-            return now_ns()
-        with ExitStack() as stack:
-            pidfds = [pidfd for pid in pids if (pidfd := _open_pidfd(pid)) is not None]
-            poll = select.poll()
-            for pidfd in pidfds:
-                stack.callback(os.close, pidfd)
-                poll.register(pidfd, select.POLLIN)
-            if pidfds:  # otherwise all of them exited since they were listed
-                poll.poll(STEP_TIMEOUT_S * 1000)
+        if not running and not (running := _running(processes_in(host.server.data_dir))):
+            return stopped_ns
+        time.sleep(POLL_S)
+        running = _running(running)
+        stopped_ns = now_ns()
     raise LabFailed(f"Postgres still runs {STEP_TIMEOUT_S:g} s after the deadline")
 
 
-def _open_pidfd(pid: int) -> int | None:
-    try:
-        return pidfd_open(pid)
-    except ProcessLookupError:
-        return None
+def _running(pids: Iterable[int]) -> list[int]:
+    return [pid for pid in pids if _process_state(pid) not in {"T", "Z", "X", ""}]
 
 
 def _report_if_armed(host: LabHost) -> GroupReport | None:
@@ -162,8 +154,5 @@ def _wait(condition: Callable[[], object], timeout_s: float, description: str) -
 def format_latencies(fences: FenceLatencies) -> str:
     """Format all measurements as text."""
     lines = [f"{fences.load}; at least {min(fences.memory_used, default=0):.0%} of it used"]
-    pairs = zip(fences.after_ms, fences.took_ms, strict=True)
-    lines += [
-        f"fence {number:>3}{after:9.1f} ms after the deadline{took:9.1f} ms of killing" for number, (after, took) in enumerate(pairs, 1)
-    ]
+    lines += [f"fence {number:>3}{after_ms:9.1f} ms after the deadline" for number, after_ms in enumerate(fences.after_ms, 1)]
     return "\n".join([*lines, f"{fences.in_time_count} of {len(fences.after_ms)} within {LIMIT_MS:g} ms"])

@@ -56,7 +56,7 @@ def test_fence_latency_report_fails_if_any_fence_is_late_or_early() -> None:
     assert not FenceLatencies(after_ms=[0.1, 500.1]).ok
     assert not FenceLatencies(after_ms=[-0.1, 10.0]).ok, "a fence before the deadline is a failure"
     assert not FenceLatencies().ok
-    assert format_fences(FenceLatencies("busy", [20.0, 501.0], [1.0, 2.0], [0.9, 0.91])).endswith("1 of 2 within 500 ms")
+    assert format_fences(FenceLatencies("busy", [20.0, 501.0], [0.9, 0.91])).endswith("1 of 2 within 500 ms")
 
 
 SOAK_WITH_LOST_ROW = """

@@ -16,7 +16,7 @@ pytestmark = pytest.mark.slow
 
 async def test_edit_is_reported_until_it_is_loaded_and_a_mistake_until_it_is_corrected(postgres) -> None:
     section = {key: str(getattr(postgres, key)) for key in ("data_dir", "socket_dir", "bin_dir")}
-    section |= {"port": postgres.port, "os_user": postgres.os_user}
+    section |= {"port": postgres.port, **({"os_user": postgres.os_user} if postgres.os_user else {})}
     context = context_of("main", groups={"main": {"engine": "postgres", "members": {"n1": {}}, "postgres": section}})
     rules = postgres.config_file.with_name("pg_hba.conf")
     original = rules.read_text()

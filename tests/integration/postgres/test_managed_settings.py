@@ -68,7 +68,7 @@ class Node:
             **{key: str(getattr(server, key)) for key in ("data_dir", "socket_dir", "config_file", "bin_dir")},
             **{key: {"user": user, "password": PASSWORDS[user]} for key, user in roles.items()},
             "port": server.port,
-            "os_user": server.os_user,
+            **({"os_user": server.os_user} if server.os_user else {}),
             "parameters": parameters,
             "pg_hba": rules,
         }

@@ -122,8 +122,9 @@ async def test_postgres_loads_a_renewed_certificate(postgres_bin: Path, monkeypa
             "socket_dir": str(server.socket_dir),
             "port": server.port,
             "bin_dir": str(postgres_bin),
+            "tls": {"ca": str(server.data_dir / "ca.pem")},
+            **({"os_user": server.os_user} if server.os_user else {}),
         }
-        postgres |= {"tls": {"ca": str(server.data_dir / "ca.pem")}, "os_user": server.os_user}
         context = context_of("main", groups={"main": {"engine": "postgres", "members": {"n1": {}}, "postgres": postgres}})
         await assert_renewal(postgres_certificate, context, server.data_dir, postgres_service)
         assert "could not" not in server.log_file.read_text()

@@ -16,6 +16,7 @@ from agent.toolkit.errors import CoordinationError
 
 KEY_PREFIX = "_reloads/"
 TIMEOUT_S = 5.0
+RESTART_ADVICE = "restart all agents together, because agents that use different clusters would elect two leaders"
 
 
 async def require_same_store(current: Coordinator, candidates: Mapping[str, Coordinator], node: str, nonce: str) -> None:
@@ -28,7 +29,8 @@ async def require_same_store(current: Coordinator, candidates: Mapping[str, Coor
     try:
         await current.transact(write, TIMEOUT_S)
     except CoordinationError as error:
-        raise CoordinationError(f"the servers that are in use cannot be compared with the new ones: {error}") from None
+        advice = f"Reload again when they respond. If they are gone for good, {RESTART_ADVICE}"
+        raise CoordinationError(f"the servers that are in use cannot be compared with the new ones: {error}. {advice}") from None
 
     async def is_same(candidate: Coordinator) -> bool | CoordinationError:
         try:
@@ -44,6 +46,6 @@ async def require_same_store(current: Coordinator, candidates: Mapping[str, Coor
     with contextlib.suppress(CoordinationError):  # the next comparison overwrites it
         await delete_keys(current, key)
     if others := [url for url, answer in answers.items() if answer is False]:
-        raise CoordinationError(f"{', '.join(others)} does not lead to the cluster that is in use")
+        raise CoordinationError(f"{', '.join(others)} does not lead to the cluster that is in use. If that is intended, {RESTART_ADVICE}")
     if True not in answers.values():
-        raise CoordinationError(f"none of the new URLs is usable: {next(iter(answers.values()))}")
+        raise CoordinationError(f"none of the new URLs is usable: {next(iter(answers.values()))}. Correct that, and reload again")

@@ -56,5 +56,4 @@ async def _require_same_coordinators(parts: Parts, reloaded: Configuration) -> N
             try:
                 await require_same_store(parts.coordinators.get(site or "", parts.coordinator), candidates, parts.node, parts.clock.nonce())
             except CoordinationError as error:
-                advice = "Agents that use different clusters would elect two leaders, so such a change needs a restart of all agents"
-                raise ConfigurationError((f"coordination.{new.kind}: {error}. {advice}",)) from None
+                raise ConfigurationError((f"coordination.{new.kind}: {error}",)) from None

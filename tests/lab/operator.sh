@@ -26,8 +26,12 @@ psql() {
 # sql STATEMENT
 sql() { psql -XAtq -v ON_ERROR_STOP=1 -c "$1"; }
 
-# is_postgres_before MAJOR_VERSION
-is_postgres_before() { (($(sql 'SHOW server_version_num') < $1 * 10000)); }
+# is_postgres_before MAJOR_VERSION: ends the step if the version cannot be read, because a condition would hide that.
+is_postgres_before() {
+  local version
+  version=$(sql 'SHOW server_version_num') || exit
+  ((version < $1 * 10000))
+}
 
 # redis WORD...
 redis() { redis-cli -s "$SOCKET" "$@"; }

@@ -20,6 +20,7 @@ from tests.lab.lab import Lab, ProgressCallback
 from tests.lab.measurement.polling_connection import now_ns
 from tests.lab.network import LabFailed
 from tests.lab.scenario import parse
+from tests.process_state import process_state
 
 SCENARIO = """
 about: A single member that is fenced by its watchdog.
@@ -85,6 +86,7 @@ def _measure_once(host: LabHost, fences: FenceLatencies) -> None:
         raise LabFailed("the watchdog had no deadline when the agent was frozen")
     fences.memory_used.append(round(host.faults.memory_used() or 0.0, 3))
     stopped_ns = _wait_until_postgres_stops(host, armed.boot_ns)
+    _wait(lambda: _watchdog_report(host).phase == "suspended", STEP_TIMEOUT_S, "the watchdog reports the suspension")
     fences.after_ms.append(round((stopped_ns - armed.boot_ns) / 1e6, 1))
 
 
@@ -92,16 +94,8 @@ def _agent_process_state(host: LabHost) -> str:
     for pid in host.host.processes():
         args = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
         if args[1:4] == [b"-m", b"agent", b"agent"]:
-            return _process_state(pid)
+            return process_state(pid)
     return ""
-
-
-def _process_state(pid: int) -> str:
-    """Return a process's state from /proc, such as "T" for stopped, or an empty string if it is gone."""
-    try:
-        return Path(f"/proc/{pid}/stat").read_text(encoding="utf-8").rpartition(")")[2].split()[0]
-    except (FileNotFoundError, ProcessLookupError):
-        return ""
 
 
 def _wait_until_postgres_stops(host: LabHost, deadline_ns: int) -> int:
@@ -119,7 +113,7 @@ def _wait_until_postgres_stops(host: LabHost, deadline_ns: int) -> int:
 
 
 def _running(pids: Iterable[int]) -> list[int]:
-    return [pid for pid in pids if _process_state(pid) not in {"T", "Z", "X", ""}]
+    return [pid for pid in pids if process_state(pid) not in {"T", "Z", "X", ""}]
 
 
 def _report_if_armed(host: LabHost) -> GroupReport | None:

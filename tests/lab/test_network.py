@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
 import signal
 import socket
@@ -16,6 +15,7 @@ import pytest
 from tests.features import require_hosts
 from tests.lab.network import DIRECTORY_PREFIX, Host, LabFailed, Network
 from tests.polling import WAIT_LIMIT_S, eventually
+from tests.process_state import is_alive
 
 pytestmark = pytest.mark.extended
 
@@ -268,7 +268,7 @@ def test_killed_lab_leaves_no_processes_and_the_next_lab_removes_its_directory(n
         directory, *pids = lab.stdout.readline().split()
         assert len(pids) >= 2
         lab.send_signal(signal_number)
-    eventually(lambda: not any(_is_alive(int(pid)) for pid in pids), 5, "its processes are gone")
+    eventually(lambda: not any(is_alive(int(pid)) for pid in pids), 5, "its processes are gone")
     with Network():
         assert not Path(directory).exists(), "the next lab removes the directory"
 
@@ -299,12 +299,6 @@ def test_shared_memory_is_private_to_a_host_and_freed_by_a_crash(network: Networ
     h1.crash()
     h1.boot()
     assert str(0x51AB0001) not in h1.run(["cat", "/proc/sysvipc/shm"]).stdout
-
-
-def _is_alive(pid: int) -> bool:
-    with contextlib.suppress(OSError):
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
-    return False
 
 
 ROUND_TRIP = f"""

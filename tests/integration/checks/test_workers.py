@@ -35,6 +35,7 @@ from checks import loading
 from checks.base import Result, Status
 from tests.lab.faults import faulty_checks
 from tests.polling import eventually_async
+from tests.process_state import is_alive
 from tests.servers.misbehaving import answering
 
 Checks = Mapping[str, Mapping[str, object]]
@@ -110,13 +111,6 @@ async def running_node(directory: Path, checks: Checks, health: tuple[str, ...] 
             await scheduler.close()
             await pool.close()
     await eventually_async(lambda: not any(is_alive(line["pid"]) for line in node.logged("check_worker.started")))
-
-
-def is_alive(pid: int) -> bool:
-    try:
-        return stat_fields(pid)[0] != b"Z"
-    except OSError:
-        return False
 
 
 @pytest.mark.parametrize(

@@ -13,6 +13,7 @@ from checks.base import RunLog
 from checks.command import output_of, run_command
 from checks.network import ProbeFailed, Progress
 from tests.polling import eventually, eventually_async
+from tests.process_state import is_alive
 
 
 async def run(script: str, **environment: str) -> bytes:
@@ -62,14 +63,7 @@ time.sleep(60)
     task.cancel()
     with pytest.raises(asyncio.CancelledError):
         await task
-    eventually(lambda: not any(_is_alive(pid) for pid in pids.read_text().split()), what="the command and its child have exited")
-
-
-def _is_alive(pid: str) -> bool:
-    try:
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] != "Z"
-    except (FileNotFoundError, ProcessLookupError):
-        return False
+    eventually(lambda: not any(is_alive(pid) for pid in pids.read_text().split()), what="the command and its child have exited")
 
 
 async def test_unkillable_command_is_not_waited_for(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:

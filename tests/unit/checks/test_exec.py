@@ -9,6 +9,7 @@ import pytest
 from checks.base import Level, Result, RunLog, Status
 from checks.exec import ExecCheck, ExecFacts, ExecOptions, Measure
 from tests.polling import eventually_async
+from tests.process_state import is_alive
 
 
 async def probe(script: str, timeout_s: float = 20.0, **options: object) -> Result:
@@ -43,14 +44,7 @@ async def test_timed_out_command_is_unhealthy_and_its_children_are_killed(tmp_pa
     result = await probe(f"sleep 600 & echo $! > {tmp_path}/pid; wait", timeout_s=1.0)
     assert result.status is Status.UNHEALTHY
     child = int((tmp_path / "pid").read_text())
-    await eventually_async(lambda: not _is_alive(child), 10, "the command's child has exited too")
-
-
-def _is_alive(pid: int) -> bool:
-    try:
-        return Path(f"/proc/{pid}/stat").read_text(encoding="ascii").split()[2] != "Z"
-    except OSError:
-        return False
+    await eventually_async(lambda: not is_alive(child), 10, "the command's child has exited too")
 
 
 async def test_missing_program_makes_the_status_unknown() -> None:

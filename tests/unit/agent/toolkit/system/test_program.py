@@ -6,6 +6,7 @@ import pytest
 
 from agent.toolkit.system.program import Tail, run_to_end
 from tests.polling import eventually, eventually_async, holds_async
+from tests.process_state import is_alive
 
 LIMIT_BYTES = 64
 
@@ -16,13 +17,6 @@ def shell(script: str) -> tuple[str, ...]:
 
 async def run(script: str, timeout_s: float = 10.0, output: Tail | None = None) -> int:
     return await run_to_end(shell(script), os.environ, timeout_s, Tail(LIMIT_BYTES) if output is None else output)
-
-
-def is_alive(pid: int) -> bool:
-    try:
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
-    except OSError:
-        return False
 
 
 async def test_result_is_the_exit_code_or_the_negated_signal() -> None:

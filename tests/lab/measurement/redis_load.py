@@ -25,9 +25,11 @@ STEADY_BATCH = 40
 STEADY_PAUSE_S = 0.02
 SET_COMMAND = b"*3\r\n$3\r\nSET\r\n$8\r\n%08d\r\n$1000\r\n%s\r\n"
 SLOW_SCRIPT = (
-    "local function now() local t = redis.call('TIME') return t[1] + t[2] / 1e6 end"
+    "local os = rawget(_G, 'os')"
+    " local now = os and os.clock or function() local t = redis.call('TIME') return t[1] + t[2] / 1e6 end"
     " local ends = now() + 0.01 redis.call('INCR', KEYS[1]) while now() < ends do end return redis.status_reply('OK')"
 )
+"""In a recent Redis, TIME stands still during a script. An old one has no `os.clock`."""
 OK = b"+OK\r\n"
 
 

@@ -76,7 +76,7 @@ def check_messages(lab: Lab, start_ns: int, end_ns: int, lost_rows: int | None) 
         delays = (delay for step in lab.scenario.steps if (delay := (step.set or {}).get("notifications.pager.after")))
         excused = messages.end_of_slow_bootstrap(every, rows[0].at_ns / 1e9)
         after_s = min((messages.AFTER_S, *map(parse_duration_s, delays)))
-        yield from messages.false_outages(gaps, [notice for notice in heard if notice is not excused], after_s)
+        yield from messages.false_outages(gaps, [notice for notice in heard if notice not in excused], after_s)
     yield from messages.unreported_loss(lost_rows, heard)
 
 

@@ -76,12 +76,16 @@ def false_outages(gaps: Sequence[Gap], heard: Sequence[Heard], after_s: float = 
             yield f"the client had {had_s:.1f} s without writes, but was told: {notice.sentence}"
 
 
-def end_of_slow_bootstrap(heard: Sequence[Heard], first_write_s: float) -> Heard | None:
-    """Return the resolution of a page that preceded the client's first write. It can arrive after the scenario has begun."""
+def end_of_slow_bootstrap(heard: Sequence[Heard], first_write_s: float) -> list[Heard]:
+    """Return the resolutions of a page that preceded the client's first write.
+
+    They can arrive after the scenario has begun. If it has partitioned the nodes by then, each side sends one with about the same length.
+    """
     notices = [notice for notice in heard if notice.event == "group.no_writes"]
     if not any(notice.stage == "began" and notice.at_s < first_write_s for notice in notices):
-        return None
-    return next((notice for notice in notices if notice.stage == "over"), None)
+        return []
+    ends = [notice for notice in notices if notice.stage == "over"]
+    return [end for end in ends if end.at_s - ends[0].at_s < AFTER_S and abs((end.length_s or 0) - (ends[0].length_s or 0)) <= 2]
 
 
 def unreported_loss(lost_rows: int | None, heard: Sequence[Heard]) -> Iterator[str]:

@@ -38,9 +38,9 @@ def test_outage_that_the_client_did_not_have_is_a_fault() -> None:
     assert list(false_outages([OUTAGE], [PAGE, resolution(59)])) == []
 
 
-def test_only_the_first_resolution_of_a_page_before_the_first_write_is_excused() -> None:
-    heard = [PAGE, resolution(13, 120.0), resolution(30)]
-    assert [end_of_slow_bootstrap(heard, first_write_s) for first_write_s in (115.0, 100.0)] == [heard[1], None]
+def test_only_the_resolutions_of_a_page_before_the_first_write_are_excused() -> None:
+    heard = [PAGE, resolution(13, 120.0), resolution(14, 120.2), resolution(30, 121.0), resolution(13)]
+    assert [end_of_slow_bootstrap(heard, first_write_s) for first_write_s in (115.0, 100.0)] == [heard[1:3], []]
 
 
 def test_lost_rows_must_be_named() -> None:

@@ -43,13 +43,16 @@ class SignsOfWork:
     def note_progress(self) -> None:
         self._progressed_at = self._clock.now()
 
+    def note_late_response(self) -> None:
+        self.note_response()
+        self.note_progress()
+
     def ask_patiently(self, responds: Callable[[float], Awaitable[bool]]) -> None:
         """Call `responds` with a long timeout in the background, unless an earlier call is still waiting."""
 
         async def ask() -> None:
             if await responds(RESPONSE_LIMIT_S):
-                self.note_response()
-                self.note_progress()
+                self.note_late_response()
 
         if self._request is None or self._request.done():
             self._request = asyncio.create_task(ask(), name="wait for an overloaded server")

@@ -9,10 +9,11 @@ from __future__ import annotations
 import asyncio
 import ssl
 from collections.abc import AsyncIterator, Callable
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass
 
 from agent.toolkit.clients.redis_client import load_redis
+from agent.toolkit.waiting import cancel_and_wait, shielded
 from checks.base import RunLog
 from checks.network import (
     MAY_STILL_SERVE,
@@ -65,14 +66,24 @@ async def _with_deadline(server: Server, timeout_s: float) -> AsyncIterator[Prog
 
 
 class PooledConnection:
-    """A persistent connection to one server, so that clients that exhaust `maxclients` cannot lock the agent out."""
+    """A persistent connection to one server, so that clients that exhaust `maxclients` cannot lock the agent out.
 
-    def __init__(self, server: Callable[[], Server]) -> None:
+    It outlasts a timeout, because Redis 8 accepts only ten connections in each round of its clients. Under overload, a new one can
+    therefore wait many times as long as a reply does.
+    """
+
+    def __init__(self, server: Callable[[], Server], late_limit_s: float, on_late_reply: Callable[[], None]) -> None:
         """Store `server`, a function that returns the server's address and credentials.
 
-        It is called for each new connection, because the password may have changed.
+        It is called for each new connection, because the password may have changed. A reply that comes within `late_limit_s` after its
+        timeout is discarded, and reported to `on_late_reply`.
         """
         self._server = server
+        self._late_limit_s = late_limit_s
+        self._on_late_reply = on_late_reply
+        self._request: asyncio.Task[str] | None = None
+        """The only command that may outlast its timeout."""
+        self._late_wait: asyncio.Task[None] | None = None
         self._idle: tuple[Session, AsyncExitStack] | None = None
         """The connection while it is not in use. A caller removes it from here, so that two replies cannot be mixed up."""
 
@@ -84,13 +95,28 @@ class PooledConnection:
             self._idle = None
             if idle is not None:
                 try:
-                    return await self._execute_on(*idle, *command)
+                    return await self._execute_shielded(*idle, *command)
                 except ProbeFailed as error:
                     if error.failure.reason is not Reason.CLOSED:
                         raise
             async with AsyncExitStack() as stack:
                 session = await stack.enter_async_context(connected(server.target, server.login, server.context, progress))
                 return await self._execute_on(session, stack.pop_all(), *command)
+
+    async def _execute_shielded(self, session: Session, stack: AsyncExitStack, *command: str | int) -> str:
+        if self._request is not None and not self._request.done():
+            return await self._execute_on(session, stack, *command)
+        request = self._request = asyncio.create_task(self._execute_on(session, stack, *command), name="a Redis command")
+        try:
+            return await shielded(request)
+        except asyncio.CancelledError:
+            self._late_wait = asyncio.create_task(self._wait_for_late_reply(request), name="wait for a late reply of Redis")
+            raise
+
+    async def _wait_for_late_reply(self, request: asyncio.Task[str]) -> None:
+        with suppress(ProbeFailed, OSError):  # which includes TimeoutError
+            await asyncio.wait_for(request, self._late_limit_s)
+            self._on_late_reply()
 
     async def _execute_on(self, session: Session, stack: AsyncExitStack, *command: str | int) -> str:
         """Execute a command on `session`, and return the reply.
@@ -105,6 +131,7 @@ class PooledConnection:
             return reply
 
     async def close(self) -> None:
+        await cancel_and_wait(self._late_wait, self._request)
         idle = self._idle
         self._idle = None
         if idle is not None:

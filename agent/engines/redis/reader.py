@@ -31,7 +31,7 @@ from agent.decision.findings import Source, fault
 from agent.decision.lease import Position
 from agent.decision.view import Branch, Replica, ServiceState, ServiceView
 from agent.engines.local_server import DiskPoll, DiskStalled, LocalServer, Processes
-from agent.engines.overload import SignsOfWork
+from agent.engines.overload import RESPONSE_LIMIT_S, SignsOfWork
 from agent.engines.redis.aof_position import AofTracker
 from agent.engines.redis.eligibility import AclProbe, FullSyncTracker, write_refusal
 from agent.engines.redis.last_write import LastWrite
@@ -92,7 +92,8 @@ class RedisReader:
         self._nodes = nodes
         self._resolve_timeline = resolve_timeline
         self._clock = SystemClock()
-        self._connection = PooledConnection(partial(server_of, instance.local))
+        self._signs = SignsOfWork(self._clock)
+        self._connection = PooledConnection(partial(server_of, instance.local), RESPONSE_LIMIT_S, self._signs.note_late_response)
         self._acl_probe = AclProbe(self._connection.execute, instance.local.login.user)
         paths = (instance.config_file, instance.data_dir)
         self._aof = AofTracker(partial(record_position, *paths), partial(last_position, *paths), self._clock)
@@ -106,7 +107,6 @@ class RedisReader:
         """Why the server failed to start. It is cleared when the server responds."""
         self._is_refusing = False
         self._was_primary = False
-        self._signs = SignsOfWork(self._clock)
         self._full_syncs = FullSyncTracker()
         self._last_write = LastWrite()
         self._replica_connections = ReplicaConnections(self._connection.execute)

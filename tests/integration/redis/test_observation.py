@@ -15,8 +15,10 @@ from actions.redis.replication import Copy, Promote
 from agent.configuration.loader import parse
 from agent.decision.view import ServiceState
 from agent.engines.redis.adapter import redis_service
+from agent.toolkit.waiting import cancel_and_wait
 from checks.redis.client import Login, network_target
 from checks.redis.commands import PROBE_KEY, Server, is_writable
+from tests.lab.measurement.redis_load import SLOW_SCRIPT
 from tests.plugins.left_out import require_part
 from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.servers.redis_member import RedisMember
@@ -181,3 +183,31 @@ async def test_server_busy_with_a_script_counts_as_hung(master: RedisMember) -> 
         await script
     assert (await service.read(2.0)).state is ServiceState.PRIMARY
     await service.close()
+
+
+async def run_slow_scripts(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    while True:
+        writer.write(f'EVAL "{SLOW_SCRIPT}" 1 storm\r\n'.encode())
+        assert await reader.readline() == b"+OK\r\n"
+
+
+@pytest.mark.extended
+async def test_overloaded_server_is_not_hung_while_new_connections_queue(master: RedisMember) -> None:
+    """Redis 8 accepts ten connections in each round of its clients, which here takes 1 s. Debian's has no Unix socket to bypass them."""
+    config = ONE_MEMBER_CONFIG.replace(", socket: {folder}/sock", "").format(port=master.port, folder=master.folder)
+    service = redis_service(parse(config, "f", {}), "cache", "r1")
+    assert (await service.read(WAIT_LIMIT_S)).state is ServiceState.PRIMARY
+    clients = [await asyncio.open_connection("127.0.0.1", master.port) for _ in range(100)]
+    storm = [asyncio.create_task(run_slow_scripts(*client)) for client in clients]
+    try:
+        for _ in range(3):
+            await service.read(0.2)
+        clients += await asyncio.gather(*(asyncio.open_connection("127.0.0.1", master.port) for _ in range(400)))
+        views = [await service.read(0.2) for _ in range(75)]
+    finally:
+        await cancel_and_wait(*storm)
+        for _, writer in clients:
+            writer.close()
+        await service.close()
+    assert {view.state for view in views[-25:]} <= {ServiceState.UNKNOWN, ServiceState.PRIMARY}
+    assert any(view.is_overloaded for view in views[-25:])

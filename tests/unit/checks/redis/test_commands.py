@@ -10,6 +10,7 @@ import pytest
 from checks.network import ProbeFailed, Reason
 from checks.redis.client import Login, network_target
 from checks.redis.commands import PooledConnection, Server, execute_once, is_writable
+from tests.polling import WAIT_LIMIT_S
 from tests.servers.fake_resolver import NameService
 from tests.servers.streams import serving
 
@@ -113,7 +114,8 @@ async def test_pooled_connection_is_reused_and_reopened_after_it_closes() -> Non
 
     async with serving(serve) as port:
         target = network_target("127.0.0.1", port, tls=False, db=0)
-        connection = PooledConnection(lambda: Server(target, Login()))
+        late_reply = asyncio.Event()
+        connection = PooledConnection(lambda: Server(target, Login()), WAIT_LIMIT_S, late_reply.set)
         assert [await connection.execute(5.0, "INFO") for _ in range(3)] == ["1", "1", "1"]
         assert await asyncio.gather(connection.execute(5.0, "INFO"), connection.execute(5.0, "INFO")) == ["1", "2"], (
             "a connection carries one command at a time"
@@ -124,5 +126,11 @@ async def test_pooled_connection_is_reused_and_reopened_after_it_closes() -> Non
         with pytest.raises(ProbeFailed, match="did not respond"):
             await connection.execute(0.2, "WAIT")
         assert await connection.execute(5.0, "INFO") == "4", "on the old connection, the late reply would be mistaken for this one"
+        with pytest.raises(ProbeFailed, match="did not respond"):
+            await connection.execute(0.2, "WAIT")
+        assert not late_reply.is_set()
+        opened[2].write(b":0\r\n")
+        await late_reply.wait()
+        assert await connection.execute(5.0, "INFO") == "4", "the first connection that timed out is used again, and no fifth is opened"
         await connection.close()
         await connection.close()

@@ -30,6 +30,8 @@ if TYPE_CHECKING:
 INCONCLUSIVE_PERIODS = 2.5
 """An unknown state is not passed to the listener until the next probe has ended. If that fails, the outage includes this time."""
 MISSED_RENEWAL_PERIODS = 1.5
+MAX_UNNOTICED_REBOOT_TTLS = 2.0
+"""A longer absence of the leader is noticed before it returns, so older probes have failed for another reason."""
 
 
 class GroupWatch:
@@ -51,6 +53,8 @@ class GroupWatch:
         self.changed_wall_s: float | None = None
         """The time of the last leader change, or None if it is not known."""
         self._leader: str | None = None
+        self._incarnations: dict[str, str] = {}
+        """The agent process of each member that an observation has described."""
         self._promoted_epoch: int | None = None
         """The last epoch whose leader has reported that it is the primary."""
         self._is_formed = False
@@ -69,6 +73,7 @@ class GroupWatch:
             self._note_leader(view, record, now, wall_s)
         is_promoting = record is not None and record.epoch != self._promoted_epoch
         observation = self._without_lease(observe_writes(view, wait, now, is_promoting=is_promoting), view, now)
+        observation = self._with_reboot(observation, view)
         unknown_since = self._note_stall(view, now)
         is_doubtful = self._stall is not None and may_be_delayed(self._stall, observation, view, now)
         if self._stall is not None and is_doubtful:
@@ -150,6 +155,20 @@ class GroupWatch:
         if observer_elapsed_s(since, now) < view.group.terms.ttl_s:
             return observation
         return WriteObservation(None, since, "no member is known to accept writes", accepts_writes=False)
+
+    def _with_reboot(self, observation: WriteObservation, view: View) -> WriteObservation:
+        """Date an outage from the last successful probe if a new agent process reports it, which has not seen it begin."""
+        member = view.members.get(observation.node or "")
+        if member is None:
+            return observation
+        is_restarted = self._incarnations.get(member.name, member.incarnation) != member.incarnation
+        self._incarnations[member.name] = member.incarnation
+        seen_at = view.seen_writing.get(member.name)
+        if not is_restarted or seen_at is None or observation.stopped_at is None:
+            return observation
+        if observer_elapsed_s(seen_at, observation.stopped_at) > MAX_UNNOTICED_REBOOT_TTLS * view.group.terms.ttl_s:
+            return observation
+        return replace(observation, stopped_at=observation.stopped_at.earlier(seen_at.after(view.group.renew_s / 2)))
 
     def _note_leader(self, view: View, record: LeaseRecord, now: Instant, wall_s: float) -> None:
         if self._leader not in (None, record.holder):

@@ -18,7 +18,7 @@ from agent.reporting.status import Level
 from agent.reporting.verdict import WAIT_FOR_FAILOVER
 from agent.toolkit.instant import observer_elapsed_s
 from tests.unit.agent.reporting.samples import NOW, WALL_S, document, leading_view, lease, record, renewed
-from tests.unit.agent.reporting.test_write_availability import leader_heartbeat, standby_view
+from tests.unit.agent.reporting.test_write_availability import leader_heartbeat, observation_of_leader, standby_view
 
 
 def led_by(holder: str, epoch: int) -> View:
@@ -218,3 +218,24 @@ def test_report_of_a_standby_begins_an_outage_only_after_a_report_of_the_promoti
     assert watch.observe(standby_view(members=leader_heartbeat(first_state, age_s=0.5)), None, NOW, WALL_S).accepts_writes
     newer_than_the_probe = standby_view(members=leader_heartbeat(ServiceState.STANDBY, age_s=0.0))
     assert watch.observe(newer_than_the_probe, None, NOW, WALL_S).accepts_writes is accepts_writes
+
+
+@pytest.mark.parametrize(
+    ("incarnation", "seen_ago_s", "downtime_s"),
+    [
+        pytest.param("rebooted", 3.5, 3.0, id="the host has rebooted"),
+        pytest.param("pg1-life", 3.5, 0.0, id="the same agent reports a crash at once"),
+        pytest.param("rebooted", 60.0, 0.0, id="the probes have been inconclusive for long"),
+    ],
+)
+def test_outage_that_a_restarted_leader_reports_began_after_the_last_probe(incarnation, seen_ago_s, downtime_s) -> None:
+    """The last heartbeat of the dead host was read late, and made the probes that timed out inconclusive."""
+    watch = GroupWatch()
+    for age_s in (4.0, 3.0, 2.0, 1.0):
+        view = standby_view(members=leader_heartbeat(ServiceState.PRIMARY, age_s=age_s), observation=None)
+        assert watch.observe(view, None, NOW.after(-age_s), WALL_S - age_s).accepts_writes
+    members = leader_heartbeat(ServiceState.DOWN, age_s=0.0)
+    members["pg1"] = replace(members["pg1"], incarnation=incarnation)
+    view = standby_view(members=members, observation=observation_of_leader(writable=None), seen_writing={"pg1": NOW.after(-seen_ago_s)})
+    watch.observe(view, None, NOW, WALL_S)
+    assert (watch.service.accepts_writes, watch.downtime_s(NOW)) == (False, downtime_s)

@@ -1,7 +1,8 @@
 """Tells an overloaded server from a hung one. A failover does not help the former, because the load follows the clients.
 
-A request that times out is cancelled with its connection, and a new connection costs the server more than the request did. So an overloaded
-server may never respond to a poll or a probe again. One further request is therefore given much more time.
+A request that times out usually loses its connection, and a new connection costs the server more than the request did. So an overloaded
+server may never respond to a poll or a probe again. One further request is therefore given much more time. The local poll of Redis also
+keeps its connection, and reports the late reply itself (checks/redis/commands.py).
 """
 
 from __future__ import annotations

@@ -14,13 +14,14 @@ from actions.redis.lifecycle import Start
 from actions.redis.replication import Copy, Promote
 from agent.configuration.loader import parse
 from agent.decision.view import ServiceState
+from agent.engines.overload import PROGRESS_VALID_S
 from agent.engines.redis.adapter import redis_service
 from agent.toolkit.waiting import cancel_and_wait
 from checks.redis.client import Login, network_target
 from checks.redis.commands import PROBE_KEY, Server, is_writable
 from tests.lab.measurement.redis_load import SLOW_SCRIPT
 from tests.plugins.left_out import require_part
-from tests.polling import WAIT_LIMIT_S, eventually_async
+from tests.polling import WAIT_LIMIT_S, eventually_async, holds_async
 from tests.servers.redis_member import RedisMember
 
 pytestmark = pytest.mark.slow
@@ -193,21 +194,27 @@ async def run_slow_scripts(reader: asyncio.StreamReader, writer: asyncio.StreamW
 
 @pytest.mark.extended
 async def test_overloaded_server_is_not_hung_while_new_connections_queue(master: RedisMember) -> None:
-    """Redis 8 accepts ten connections in each round of its clients, which here takes 1 s. Debian's has no Unix socket to bypass them."""
+    """Redis 8 accepts ten connections in each round of its clients, which here takes 0.5 s. Debian's has no Unix socket to bypass them."""
     config = ONE_MEMBER_CONFIG.replace(", socket: {folder}/sock", "").format(port=master.port, folder=master.folder)
     service = redis_service(parse(config, "f", {}), "cache", "r1")
     assert (await service.read(WAIT_LIMIT_S)).state is ServiceState.PRIMARY
-    clients = [await asyncio.open_connection("127.0.0.1", master.port) for _ in range(100)]
+    clients = [await asyncio.open_connection("127.0.0.1", master.port) for _ in range(50)]
     storm = [asyncio.create_task(run_slow_scripts(*client)) for client in clients]
+
+    async def is_overloaded() -> bool:
+        return (await service.read(0.1)).is_overloaded
+
+    async def is_not_hung() -> bool:
+        return (await service.read(0.1)).state in {ServiceState.UNKNOWN, ServiceState.PRIMARY}
+
     try:
-        for _ in range(3):
-            await service.read(0.2)
+        await eventually_async(is_overloaded)
         clients += await asyncio.gather(*(asyncio.open_connection("127.0.0.1", master.port) for _ in range(400)))
-        views = [await service.read(0.2) for _ in range(75)]
+        await holds_async(is_not_hung, 2 * PROGRESS_VALID_S)
+        await eventually_async(is_overloaded)
+        assert not any(task.done() for task in storm)
     finally:
         await cancel_and_wait(*storm)
         for _, writer in clients:
             writer.close()
         await service.close()
-    assert {view.state for view in views[-25:]} <= {ServiceState.UNKNOWN, ServiceState.PRIMARY}
-    assert any(view.is_overloaded for view in views[-25:])

@@ -26,6 +26,7 @@ from actions.redis.session import RedisRefused, RedisSession
 from agent.configuration.redis_tls import redis_context
 from agent.configuration.sections.instances import Redis, RedisTls
 from agent.engines.redis.adapter import RedisAdapter
+from agent.toolkit.system.processes import stat_fields
 from tests.guards import ignore_step
 from tests.polling import WAIT_LIMIT_S, eventually, eventually_async
 from tests.servers.redis_member import ON_BOTH, RedisMember
@@ -337,7 +338,7 @@ async def test_stop_receiving_leaves_a_replica_without_an_upstream(redis1: Redis
 async def test_server_is_detached_and_found_by_its_data_directory(redis1: RedisMember) -> None:
     server = await redis1.do(Start(redis1.instance))
     assert find_server(redis1.instance.data_dir) == server == recorded_process(redis1.instance.data_dir)
-    assert Path(f"/proc/{server.pid}/stat").read_text().rpartition(")")[2].split()[1] != str(os.getpid())
+    assert int(stat_fields(server.pid)[1]) != os.getpid()
     await redis1.do(Fence(redis1.instance, 1.0))
     assert find_server(redis1.instance.data_dir) is None
 

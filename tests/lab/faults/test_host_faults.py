@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from agent.toolkit.system.processes import cpu_time_s, stat_fields
 from tests.features import require_hosts
 from tests.install import needs
 from tests.lab.faults import disks, hogs
@@ -57,8 +58,7 @@ def host() -> Iterator[Host]:
 
 def cpu_s(host: Host) -> float:
     """Return the CPU time that all processes on the host have used so far."""
-    fields = [Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split() for pid in host.processes()]
-    return sum(int(stat[11]) + int(stat[12]) for stat in fields) / 100
+    return sum(cpu_time_s(stat_fields(pid)) for pid in host.processes())
 
 
 def test_frozen_host_stops_running_and_can_be_thawed_or_crashed(host: Host, tmp_path: Path) -> None:

@@ -19,6 +19,7 @@ from actions.instance_process import (
     signal_process,
 )
 from tests.polling import eventually
+from tests.process_state import process_state
 
 
 @pytest.fixture
@@ -63,7 +64,7 @@ def test_process_exists_until_its_last_thread_has_exited(tmp_path: Path) -> None
     """Otherwise a start right after a stop would find its port still in use."""
     child = subprocess.Popen([sys.executable, "-c", FIRST_THREAD_ENDS], cwd=tmp_path)
     try:
-        eventually(lambda: Path(f"/proc/{child.pid}/stat").read_text().rpartition(") ")[2][0] == "Z")
+        eventually(lambda: process_state(child.pid) == "Z")
         assert has_working_directory(child.pid, tmp_path)
     finally:
         child.kill()

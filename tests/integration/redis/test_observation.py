@@ -186,10 +186,10 @@ async def test_server_busy_with_a_script_counts_as_hung(master: RedisMember) -> 
     await service.close()
 
 
-async def run_slow_scripts(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+async def run_slow_scripts(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, replies: list[bytes]) -> None:
     while True:
         writer.write(f'EVAL "{SLOW_SCRIPT}" 1 storm\r\n'.encode())
-        assert await reader.readline() == b"+OK\r\n"
+        replies.append(await reader.readline())
 
 
 @pytest.mark.extended
@@ -199,7 +199,8 @@ async def test_overloaded_server_is_not_hung_while_new_connections_queue(master:
     service = redis_service(parse(config, "f", {}), "cache", "r1")
     assert (await service.read(WAIT_LIMIT_S)).state is ServiceState.PRIMARY
     clients = [await asyncio.open_connection("127.0.0.1", master.port) for _ in range(50)]
-    storm = [asyncio.create_task(run_slow_scripts(*client)) for client in clients]
+    replies: list[bytes] = []
+    storm = [asyncio.create_task(run_slow_scripts(*client, replies)) for client in clients]
 
     async def is_overloaded() -> bool:
         return (await service.read(0.1)).is_overloaded
@@ -208,11 +209,13 @@ async def test_overloaded_server_is_not_hung_while_new_connections_queue(master:
         return (await service.read(0.1)).state in {ServiceState.UNKNOWN, ServiceState.PRIMARY}
 
     try:
-        await eventually_async(is_overloaded)
+        await eventually_async(lambda: len(replies) >= 2 * len(storm))
         clients += await asyncio.gather(*(asyncio.open_connection("127.0.0.1", master.port) for _ in range(400)))
-        await holds_async(is_not_hung, 2 * PROGRESS_VALID_S)
+        replies.clear()
         await eventually_async(is_overloaded)
-        assert not any(task.done() for task in storm)
+        assert len(replies) < 15 * len(storm), "a new connection waits for more than 20 rounds"
+        await holds_async(is_not_hung, 2 * PROGRESS_VALID_S)
+        assert (set(replies), any(task.done() for task in storm)) == ({b"+OK\r\n"}, False)
     finally:
         await cancel_and_wait(*storm)
         for _, writer in clients:

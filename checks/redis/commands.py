@@ -123,11 +123,10 @@ class PooledConnection:
 
         The connection is kept for reuse, unless the command fails or another idle connection has been stored in the meantime.
         """
-        async with AsyncExitStack() as cleanup:
-            cleanup.push_async_exit(stack)
+        async with stack:
             reply = await session.execute(*command)
             if self._idle is None:
-                self._idle = session, cleanup.pop_all()
+                self._idle = session, stack.pop_all()
             return reply
 
     async def close(self) -> None:

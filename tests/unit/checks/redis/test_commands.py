@@ -2,6 +2,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 
@@ -116,7 +117,7 @@ async def test_pooled_connection_is_reused_and_reopened_after_it_closes() -> Non
         target = network_target("127.0.0.1", port, tls=False, db=0)
         late_reply = asyncio.Event()
         connection = PooledConnection(lambda: Server(target, Login()), WAIT_LIMIT_S, late_reply.set)
-        assert [await connection.execute(5.0, "INFO") for _ in range(3)] == ["1", "1", "1"]
+        assert {await connection.execute(5.0, "INFO") for _ in range(2 * sys.getrecursionlimit())} == {"1"}, "as after some minutes"
         assert await asyncio.gather(connection.execute(5.0, "INFO"), connection.execute(5.0, "INFO")) == ["1", "2"], (
             "a connection carries one command at a time"
         )

@@ -184,6 +184,10 @@ start_with_release() {
     mkdir "$LAB/released"
     git -C "$PYTHONPATH" archive "$1" agent checks actions | tar -x -C "$LAB/released"
     sed -i 's/^__version__ = "[^"]*/&+released/' "$LAB/released/agent/__init__.py"
+    if [[ ! -e $LAB/released/agent/watchdog/linux.py ]]; then
+        cp "$PYTHONPATH/tests/lab/linux_calls.py" "$LAB/released/agent"
+        echo 'from agent.linux_calls import supply; supply()' >> "$LAB/released/agent/__init__.py"
+    fi
     python -m compileall -qq "$LAB/released"
     local file
     for file in "$LAB"/*/quorate.yaml; do ln -s "$LAB/released" "${file%/*}/installed"; done

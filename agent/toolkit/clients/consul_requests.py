@@ -12,12 +12,14 @@ from dataclasses import dataclass
 from functools import partialmethod
 from typing import Any
 
-from consul import ConsulException, base
-from consul.callback import CB
-
 from agent.toolkit.clients.cluster_request import Request, Response, RetryPolicy
 from agent.toolkit.clients.consul_api import Operation
+from agent.toolkit.deferred_import import deferring
 from agent.toolkit.errors import CoordinationRefused
+
+with deferring("consul.std"):  # the library's own transport, whose HTTP client would take 5 MB
+    from consul import ConsulException, base
+    from consul.callback import CB
 
 _CONFLICT = 409
 

@@ -152,6 +152,9 @@ class ChannelDispatcher:
 
     async def poll(self, conditions: Iterable[AlertCondition], reachable_nodes: frozenset[str], *, is_disconnected: bool) -> None:
         """Evaluate the conditions once, and queue a message if one is due."""
+        if not is_disconnected and any(event.mark for event in self._pending_events):
+            with contextlib.suppress(CoordinationError):
+                await self._read_log(SHARE_TIMEOUT_S)  # the watch may be waiting for a server that was lost with the leader
         now = self._clock.now()
         wall_s = self._clock.wall_s()
         channel = self._channel
@@ -260,6 +263,9 @@ class ChannelDispatcher:
         else:
             self._settled = frozenset()
 
+    async def _read_log(self, timeout_s: float) -> None:
+        self.set_sent_log(parse_logs(await self._coordinator.read(KEY_PREFIX, timeout_s)).get(self.name, VersionedLog()))
+
     async def _write(self, sent_log: NotificationLog) -> bool | None:
         """Write the channel's notification log to the coordinator.
 
@@ -268,7 +274,7 @@ class ChannelDispatcher:
         try:
             outcome = await self._coordinator.transact((write_operation(self.name, sent_log, self._stored.index),), REQUEST_TIMEOUT_S)
             if not isinstance(outcome, Committed):
-                self.set_sent_log(parse_logs(await self._coordinator.read(KEY_PREFIX, REQUEST_TIMEOUT_S)).get(self.name, VersionedLog()))
+                await self._read_log(REQUEST_TIMEOUT_S)
                 return False
         except CoordinationError:
             return None

@@ -237,12 +237,14 @@ async def test_events_that_arrive_during_a_write_are_kept_even_if_the_queue_is_f
             audit.note(EventKind.LEADER_CHANGED, "main", epoch, f"epoch {epoch}")
             node.dispatcher.on_event(audit.recent()[-1])
 
+    async def during_the_write(_transaction):
+        node.coordinator.before_transact = None
+        leader_changes(3, 4)
+
     leader_changes(1, 2)
     pair.clock.shift_s += 60
-    writing = asyncio.create_task(node.dispatcher.poll((), ALL_NODES, is_disconnected=False))
-    await asyncio.sleep(0)
-    leader_changes(3, 4)
-    await writing
+    node.coordinator.before_transact = during_the_write
+    await node.dispatcher.poll((), ALL_NODES, is_disconnected=False)
     await pair.poll(UP, 600)
     assert [(len(message.notices), message.more) for message in node.outbox.messages] == [(2, 0), (2, 0)]
 
@@ -285,6 +287,19 @@ async def test_failovers_to_different_nodes_at_the_same_time_are_one_message(pai
     await fail_over(pair.nodes[0], "edge", 20)
     subjects = [sorted(notice.subject for notice in message.notices) for node in pair.nodes for message in node.outbox.messages]
     assert sorted(subjects) == [["cache", "main"], ["edge"]]
+
+
+async def test_failovers_make_one_message_although_the_watch_of_the_log_hangs(pair: NodePair) -> None:
+    """That happens if the lost host has also led the coordinator."""
+    audit = EventLog(pair.clock, structlog.get_logger())
+    for node, group in zip(pair.nodes, ("main", "cache"), strict=True):
+        node.dispatcher.on_event(audit.note(EventKind.LEADER_CHANGED, group, 3, "a new leader"))
+    for _ in range(6):
+        pair.clock.shift_s += 1
+        for node in pair.nodes:
+            await node.dispatcher.poll((UP,), ALL_NODES, is_disconnected=False)
+    subjects = [[notice.subject for notice in message.notices] for node in pair.nodes for message in node.outbox.messages]
+    assert subjects == [["main", "cache"]]
 
 
 async def test_leader_change_is_notified_once_by_another_node_if_its_own_agent_ends(pair: NodePair) -> None:

@@ -23,12 +23,13 @@ import signal
 import time
 from typing import NamedTuple
 
-from agent.watchdog.deadline import NANOSECONDS
 from agent.watchdog.linux import pidfd_open, pidfd_send_signal
 from agent.watchdog.process_access import inspect
 
 KILL_INTERVAL_S = 0.001
 """The interval between kill attempts. A killed process takes about a millisecond to exit."""
+RESCAN_INTERVAL_S = 0.1
+"""The longest interval between scans that find only processes that have been killed already."""
 REQUIRED_EMPTY_SCANS = 3
 """One empty scan is no proof.
 
@@ -123,18 +124,40 @@ def kill_tree(
 
     With `ignores_blocked`, the processes that `is_killed_but_blocked` count as gone.
     """
-    end_ns = time.clock_gettime_ns(time.CLOCK_MONOTONIC_RAW) + int(budget_s * NANOSECONDS)
+    end_s = _now_s() + budget_s
     killed: set[int] = set()
     empty_scans = 0
     while True:
         pids = kill_once(data_dir, uid, main_process)
+        has_found_more = not killed.issuperset(pids)
         killed.update(pids)
         if ignores_blocked:
             pids = tuple(pid for pid in pids if not is_killed_but_blocked(pid))
         empty_scans = 0 if pids else empty_scans + 1
-        if empty_scans >= REQUIRED_EMPTY_SCANS or time.clock_gettime_ns(time.CLOCK_MONOTONIC_RAW) >= end_ns:
+        if empty_scans >= REQUIRED_EMPTY_SCANS or _now_s() >= end_s:
             return KillResult(len(pids), len(killed))
         time.sleep(KILL_INTERVAL_S)
+        if not has_found_more:
+            _wait_for_exit(pids, min(end_s, _now_s() + RESCAN_INTERVAL_S))
+
+
+def _wait_for_exit(pids: tuple[int, ...], end_s: float) -> None:
+    """Wait without scanning. A killed process needs the CPU to exit, and a caller with a raised priority would keep that from it."""
+    for pid in pids:
+        while _has_cwd(pid) and _now_s() < end_s:
+            time.sleep(KILL_INTERVAL_S)
+
+
+def _has_cwd(pid: int) -> bool:
+    """The link is only read, because the directory may be on a hung disk."""
+    try:
+        return bool(inspect(pid, "cwd", os.readlink))
+    except OSError:
+        return False
+
+
+def _now_s() -> float:
+    return time.clock_gettime(time.CLOCK_MONOTONIC_RAW)
 
 
 def start_ticks(pid: int) -> int:

@@ -180,6 +180,18 @@ def test_unkillable_process_is_reported_when_the_budget_ends(start: Start, tmp_p
     assert 0.05 <= time.monotonic() - started < WAIT_LIMIT_S
 
 
+def test_processes_that_wait_for_the_cpu_to_exit_are_not_scanned_continually(
+    start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The agent has the higher priority, so its scans would keep the CPU from them."""
+    start()
+    signals: list[int] = []
+    monkeypatch.setattr(process, "_send", lambda pid, *_: signals.append(pid))
+    assert kill_tree(str(tmp_path), UID, 0.45) == KillResult(left=1, killed=1)
+    monkeypatch.undo()
+    assert len(signals) <= 7
+
+
 def test_pid_reused_by_an_unrelated_process_is_not_killed(start: Start, tmp_path: Path) -> None:
     unrelated = start(cwd=Path("/"))
     process._send(unrelated.pid, signal.SIGKILL, process._build_filter(str(tmp_path), UID))

@@ -105,7 +105,7 @@ class WritesListener(Protocol):
 def next_availability(previous: WriteAvailability | None, observation: WriteObservation) -> WriteAvailability:
     """Return the write availability after one more observation."""
     previous = previous or WriteAvailability(None, observation.at, accepts_writes=None)
-    if observation.is_contested and previous.accepts_writes is False and previous.contested_at in (None, observation.at):
+    if observation.is_contested and not previous.accepts_writes and previous.contested_at in (None, observation.at):
         return replace(previous, contested_at=observation.at)
     if observation.accepts_writes:
         return _after_write(previous, observation)

@@ -158,6 +158,15 @@ def test_one_heartbeat_against_a_failed_probe_does_not_end_an_outage() -> None:
         assert writes.accepts_writes is expected
 
 
+def test_one_heartbeat_against_a_failed_probe_does_not_end_a_doubt() -> None:
+    """A service's failed probes are inconclusive at first, and its last heartbeat is read after the coordinator's election."""
+    writes = next_availability(None, WriteObservation("pg1", at(0), accepts_writes=True))
+    writes = next_availability(writes, WriteObservation("pg1", at(1), accepts_writes=None))
+    writes = next_availability(writes, WriteObservation("pg1", at(5), accepts_writes=True, is_contested=True))
+    writes = next_availability(writes, WriteObservation("pg2", at(6), accepts_writes=False))
+    assert next_availability(writes, WriteObservation("pg2", at(7), accepts_writes=True)).last_outage == (at(0), at(7))
+
+
 def test_unknown_state_of_the_same_primary_is_no_outage() -> None:
     writes = None
     for second, taken in ((0, True), (1, None), (60, True)):

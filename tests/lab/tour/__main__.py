@@ -69,7 +69,7 @@ def take_steps(tour: Tour) -> dict[str, Figures]:
         )
         tour.expect(figures.lost_in_postgres == figures.lost_in_redis == 0, f"no acknowledged order is lost in step {number}")
         tour.expect(figures.two_leaders_s == 0, f"no group has two leaders in step {number}")
-        limit_s = max_downtime_s(step)
+        limit_s = max_downtime_s(tour, step)
         tour.expect(not tour.is_timed or figures.downtime_s <= limit_s, f"the shop is down for at most {limit_s:.1f} s in step {number}")
     return table
 

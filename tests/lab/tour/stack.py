@@ -76,6 +76,10 @@ class Stack:
         assert group is not None
         return group
 
+    def consul_term(self, node: str) -> int:
+        """Return Raft's term, which each round of an election increases."""
+        return int(self.hosts.run_on(node, "consul info | grep -w term").rpartition("=")[2])
+
     def leaders(self, node: str) -> dict[str, str | None]:
         """Return the leader of each group according to `node`."""
         return {group.name: group.leader for group in self.status(node).groups}

@@ -37,6 +37,8 @@ class Tour:
     instruments: Instruments
     is_timed: bool
     failures: list[str] = field(default_factory=list)
+    election_rounds: int = 0
+    """The rounds in which Consul elected its leader after the power cut."""
 
     def say(self, sentence: str) -> None:
         print(textwrap.fill(sentence, WIDTH, initial_indent="   ", subsequent_indent="   "), flush=True)
@@ -93,6 +95,7 @@ def cut_the_power(tour: Tour) -> None:
     """The leaders' host loses power"""
     stack = tour.stack
     assert stack.leaders("node3") == dict.fromkeys(GROUPS, "node1")
+    term = stack.consul_term("node3")
     tour.say("node1 leads all three groups. Its power is cut.")
     began_ns = now_ns()
     stack.hosts.hosts["node1"].crash()
@@ -102,6 +105,9 @@ def cut_the_power(tour: Tour) -> None:
     tour.expect(set(leaders.values()) <= {"node2", "node3"}, "every group has another leader")
     _expect_name_to_follow(tour, str(leaders["pg-main"]))
     tour.say(f"The shop is back after {downtime_s:.1f} s. Of that, {takeover_wait_s():.1f} s pass before a lease counts as expired.")
+    tour.election_rounds = stack.consul_term("node3") - term
+    if tour.election_rounds > 1:
+        tour.say(f"node1 also led Consul, which needed {tour.election_rounds} rounds to elect another leader.")
     tour.say(f"node1 stays down for {DEAD_S:.0f} s, to show every message that the team gets:")
     time.sleep(max(0.0, DEAD_S - seconds_since(began_ns)))
     _expect_one_account(tour, began_ns)
@@ -186,8 +192,8 @@ STEPS: tuple[Callable[[Tour], None], ...] = (misconfigure_a_standby, cut_the_pow
 """The docstring of each is its title."""
 
 
-def max_downtime_s(step: Callable[[Tour], None]) -> float:
+def max_downtime_s(tour: Tour, step: Callable[[Tour], None]) -> float:
     """Return the limit for the whole step, including the return of a host."""
-    # The host that is cut off may also lead Consul, whose election can cost a second lease period (docs/safety.md).
-    lease_periods = {cut_the_power: MAX_SLOWDOWN, cut_off_a_leader: 2.0}
+    # The host may also lead Consul, whose election can cost a second lease period (docs/safety.md).
+    lease_periods = {cut_the_power: 2.0 if tour.election_rounds > 1 else MAX_SLOWDOWN, cut_off_a_leader: 2.0}
     return lease_periods[step] * takeover_wait_s() if step in lease_periods else MAX_PAUSE_S

@@ -344,13 +344,13 @@ def _agent_uid(draft: Draft, server: Server | None) -> int | None:
 def _write(draft: Draft, output: Path, owner_uid: int | None) -> bool:
     """Write the secrets, then the file that refers to them. Return whether the configuration is complete."""
     from agent.setup.atomic_files import set_owner, write_atomically, write_if_changed  # noqa: PLC0415 - slow, and not always needed
-    from agent.setup.own_files import ignore_in_git  # noqa: PLC0415 - slow, and not always needed
+    from agent.setup.own_files import ignore_secrets  # noqa: PLC0415 - slow, and not always needed
     from agent.setup.render import render_configuration  # noqa: PLC0415 - slow, and not always needed
 
     text = render_configuration(draft.keys)
     directory = output.absolute().parent
     created = [path for path in (directory, output) if not path.exists()]
-    for line in ignore_in_git((directory / name for name in draft.secrets), output.absolute(), text):
+    for line in ignore_secrets((directory / name for name in draft.secrets), output.absolute(), text):
         echo(line)
     for name, secret in draft.secrets.items():
         path = directory / name

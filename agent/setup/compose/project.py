@@ -12,6 +12,7 @@ from pathlib import Path, PurePosixPath
 
 from agent.configuration.loader import read_text
 from agent.configuration.parsing.document import Tree, UnreadableDocument, read_foreign_document
+from agent.setup.build_contexts import Build
 from agent.setup.compose.command import DockerError, is_compose_available, run_compose
 from agent.setup.compose.dockerfile import BuiltImage, parse_dockerfile
 from agent.setup.compose.files import (
@@ -119,6 +120,8 @@ class Project:
     remarks: list[Remark] = field(default_factory=list)
     mismatch: str = ""
     """Says how the containers were started, if that differs from `files`."""
+    builds: tuple[Build, ...] = ()
+    """Also those of services whose profile is not active."""
 
 
 def read_project(sources: Sequence[Path], env_files: Sequence[Path] = (), name: str = "") -> Project:
@@ -152,7 +155,8 @@ def read_project(sources: Sequence[Path], env_files: Sequence[Path] = (), name: 
     if running is not None and not named.name and resolve(replace(files, name="")).get("name") == name:
         files = replace(files, name="")
     mismatch = "" if running is None or matches(files, running) else f"the stack was started with `{running.original_command_text}`"
-    return Project(name, files, services, mapping(tree.get("volumes")), is_resolved, remarks, mismatch)
+    builds = tuple(dict.fromkeys(_builds(files, definitions, environment)))
+    return Project(name, files, services, mapping(tree.get("volumes")), is_resolved, remarks, mismatch, builds)
 
 
 def resolve(files: ComposeFiles, *options: str) -> dict[str, Tree]:
@@ -257,6 +261,19 @@ def _service(
         | {path: str(mapping(configs.get(config)).get("content") or "") for path, config in config_files.items()},
         secrets=_references(definition.get("secrets"), "/run/secrets"),
     )
+
+
+def _builds(files: ComposeFiles, definitions: Mapping[str, Tree], environment: Mapping[str, str]) -> Iterator[Build]:
+    """Yield each context of each service. Compose omits the services of inactive profiles, so those are read from the files."""
+    builds = [mapping(definition).get("build") for definition in definitions.values()]
+    for file in files.original:
+        inactive = (definition for name, definition in _declared_services(file).items() if name not in definitions)
+        builds += (interpolate_tree(mapping(definition).get("build"), environment) for definition in inactive)
+    for build in filter(None, builds):
+        options = {"context": build} if isinstance(build, str) else mapping(build)
+        paths = (str(options.get("context") or "."), *_assignments(options.get("additional_contexts"), {}).values())
+        contexts = [files.directory / os.path.expanduser(path) for path in paths]  # noqa: PTH111 - as in `_mount`
+        yield from (Build(context, contexts[0] / str(options.get("dockerfile") or "Dockerfile")) for context in contexts)
 
 
 def _built_image(build: Tree, directory: Path, inherited: Mapping[str, str]) -> BuiltImage:

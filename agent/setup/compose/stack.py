@@ -1,4 +1,4 @@
-"""Assembles, validates and writes quorate's files for a Compose project. The user's own files are never changed."""
+"""Assembles, validates and writes quorate's files for a Compose project. Of the user's files, only ignore files are changed."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from agent.configuration.loader import parse, read_text
 from agent.configuration.parsing.document import read_foreign_document
 from agent.setup.assembly import overlay
 from agent.setup.atomic_files import has_text, make_public_directory, write_atomically, write_if_changed
+from agent.setup.build_contexts import Build
 from agent.setup.compose import group, image
 from agent.setup.compose.command import DockerError, run_compose, run_docker
 from agent.setup.compose.draft import StackDraft
@@ -37,7 +38,7 @@ from agent.setup.compose.proxy import haproxy_configuration
 from agent.setup.compose.volumes import lasting_volumes, original_mount
 from agent.setup.draft import subsections
 from agent.setup.import_result import Keys
-from agent.setup.own_files import MARKER, ignore_in_git, require_replaceable
+from agent.setup.own_files import MARKER, ignore_secrets, require_replaceable
 from agent.setup.render import render_configuration
 from agent.toolkit import shipped
 from agent.toolkit.clock import SystemClock
@@ -59,6 +60,8 @@ class StackFiles:
     port: int
     context: image.BuildContext
     uses_docker_socket: bool
+    builds: tuple[Build, ...]
+    """The project's own builds, which must not get the secrets."""
     texts: dict[Path, str] = field(default_factory=dict)
     secrets: dict[str, str] = field(default_factory=dict)
     """The generated secrets. A file that exists is not written again."""
@@ -83,7 +86,8 @@ class StackFiles:
         elif self.directory.stat().st_mode & 0o005 != 0o005:
             yield f"warning: the sidecar runs as another user, and may be unable to read {self.directory}; run chmod o+rx on it"
         directory = self.directory / "secrets"
-        yield from ignore_in_git((directory / name for name in (*self.secrets, *self.passwords)), self.output, self.texts[self.output])
+        secret_files = (directory / name for name in (*self.secrets, *self.passwords))
+        yield from ignore_secrets(secret_files, self.output, self.texts[self.output], self.builds)
         missing = {name: secret for name, secret in self.secrets.items() if not os.path.lexists(directory / name)}
         for name, secret in (missing | self.passwords).items():
             write_if_changed(directory / name, f"{secret}\n", 0o600)
@@ -128,7 +132,7 @@ def assemble(
     published = {port for service in project.services.values() for port in service.published_ports}
     uses_socket = any(check.get("type") == "docker" for check in subsections(keys, "checks").values())
     context = image.build_context(has_proxy=adoption is not None)
-    files = StackFiles(output, next(port for port in count(API_PORT) if port not in published), context, uses_socket)
+    files = StackFiles(output, next(port for port in count(API_PORT) if port not in published), context, uses_socket, project.builds)
     files.secrets = _secrets(output.parent / "secrets", adoption)
     files.passwords = draft.passwords
     files.texts[output] = text

@@ -7,6 +7,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from docker.utils import exclude_paths
 
 from agent.cli.main import run
 
@@ -55,6 +56,62 @@ def test_git_would_commit_no_secret(arguments: str, answers: str) -> None:
     assert [name for name in added if any(secret in Path(name).read_bytes() for secret in secrets)] == []
     assert answers or "quorate.yaml" in [Path(name).name for name in added]
     assert Path(".gitignore").read_text(encoding="utf-8").startswith(FILES[".gitignore"])
+
+
+def secrets_in_context(ignore_file: str) -> list[str]:
+    """Return the files with a secret of `init` that Docker's SDK would send from the working directory."""
+    lines = Path(ignore_file).read_text(encoding="utf-8-sig").splitlines()
+    sent = map(Path, exclude_paths(".", [line.strip() for line in lines if line.strip() and not line.startswith("#")]))
+    secrets = [b"Sesame", *(path.read_bytes().strip() for pattern in ("*.token", "*.key", "*.password") for path in Path().rglob(pattern))]
+    written = [path for path in sent if path.is_file() and path.name not in FILES]
+    assert written
+    return [str(path) for path in written if any(secret in path.read_bytes() for secret in secrets)]
+
+
+@pytest.mark.parametrize(
+    ("service", "files"),
+    [
+        ("build: .", {}),
+        ("build: .", {".dockerignore": ".env"}),
+        ("build: .", {".dockerignore": "\ufeff/quorate/secrets\r\n  !**/*.token\r\n"}),
+        ("build: .", {".dockerignore": "*\n!quorate\n"}),
+        ("build: ., profiles: [tools]", {}),
+        ("build: {dockerfile: ci/App}", {"ci/App.dockerignore": ".env\n"}),
+        ("build: {context: ci, additional_contexts: [all=.]}", {}),
+        ("build: .", {".containerignore": ""}),
+        ("image: a", {"Dockerfile": "FROM a\nCOPY . .\n"}),
+        ("image: a", {"Dockerfile.prod.dockerignore": ""}),
+    ],
+)
+def test_no_build_context_has_a_secret(service: str, files: dict[str, str]) -> None:
+    Path("ci").mkdir()
+    for name, text in (files | {"compose.yaml": f"{FILES['compose.yaml']}  app: {{{service}}}\n"}).items():
+        Path(name).write_text(text, encoding="utf-8")
+    assert run(["init", *STACK.split(), "--answers", "answers.yaml"]) == 0
+    ignore_files = {".dockerignore", *(name for name in files if name.endswith("ignore"))}
+    assert {name: secrets_in_context(name) for name in ignore_files} == {name: [] for name in ignore_files}
+    before = contents()
+    assert run(["init", *STACK.split()]) == 0
+    assert contents() == before
+    assert not Path("ci/.dockerignore").exists()
+
+
+def test_context_above_the_compose_file_has_no_secret() -> None:
+    Path("deploy").mkdir()
+    Path("deploy/compose.yaml").write_text("services: {app: {build: .., expose: [80]}}\n", encoding="utf-8")
+    assert run(["init", "--from", "deploy/compose.yaml"]) == 0
+    assert secrets_in_context(".dockerignore") == []
+
+
+def test_files_for_hosts_stay_out_of_a_build_context() -> None:
+    Path("Dockerfile").touch()
+    assert run(["init", *HOSTS.split()]) == 0
+    assert secrets_in_context(".dockerignore") == []
+
+
+def test_project_that_builds_nothing_gets_no_dockerignore() -> None:
+    assert run(["init", *STACK.split()]) == 0
+    assert list(Path().rglob(".dockerignore")) == []
 
 
 @pytest.mark.parametrize(

@@ -80,7 +80,10 @@ ROOT = Path(__file__).resolve().parents[2]
 LOCK = ROOT / "requirements.lock"
 OTHER_WHEELS = ("pip", "setuptools", "async-timeout")
 """redis needs async-timeout on Debian 12's Python 3.11.2, but pip evaluates that condition for the Python that downloads."""
-WHEELS = cache_bin().parent / f"wheels-{hashlib.sha256(LOCK.read_bytes() + repr((WHEEL_PYTHONS, OTHER_WHEELS)).encode()).hexdigest()[:12]}"
+_PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
+_EXTRAS = [entry for name, extra in _PROJECT["optional-dependencies"].items() if name != "test" for entry in extra]
+_WANTED = (*OTHER_WHEELS, *_PROJECT["dependencies"], *_EXTRAS)
+WHEELS = cache_bin().parent / f"wheels-{hashlib.sha256(LOCK.read_bytes() + repr((WHEEL_PYTHONS, _WANTED)).encode()).hexdigest()[:12]}"
 PATRONI = "patroni[consul,psycopg3]>=4.1,<4.2"
 PATRONI_VENV = cache_bin().parent / "patroni-4.1"
 KUBELET_PACKAGES = "kubernetes-server=1.34 kubernetes-node=1.34 kubernetes-client=1.34 etcd coredns cni-plugins"
@@ -256,10 +259,8 @@ def _find_repmgr() -> Path | None:
 
 def _obtain_wheels(_: LogFunction) -> None:
     """Download the wheels of all runtime dependencies, for the Python versions of Debian 12, Debian 13 and the image."""
-    project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
-    extras = [entry for name, extra in project["optional-dependencies"].items() if name != "test" for entry in extra]
     partial = WHEELS.with_name(f".{WHEELS.name}")
-    requirements = ("--only-binary=:all:", f"--constraint={LOCK}", *OTHER_WHEELS, *project["dependencies"], *extras)
+    requirements = ("--only-binary=:all:", f"--constraint={LOCK}", *_WANTED)
     for python in WHEEL_PYTHONS:
         run(
             sys.executable,

@@ -52,8 +52,8 @@ class HeartbeatOptions(StatefulOptions):
         return self
 
     def current_token(self) -> str:
-        """Return the token. Raises ProbeFailed if its file has never been readable."""
-        token = secret_of("token_file", self.token, self.token_file)
+        """Return the token. Raises ProbeFailed while its file is unusable."""
+        token = secret_of("token_file", self.token, self.token_file, grants_access=True)
         assert token is not None
         return token.get_secret_value()
 

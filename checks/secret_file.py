@@ -11,13 +11,13 @@ from agent.toolkit.security.secrets import current_secret
 from checks.network import ProbeFailed, Reason
 
 
-def secret_of(key: str, value: SecretStr | None, path: Path | None) -> SecretStr | None:
+def secret_of(key: str, value: SecretStr | None, path: Path | None, *, grants_access: bool = False) -> SecretStr | None:
     """Return the secret from the file at `path`, or `value` if `path` is None.
 
-    Raises ProbeFailed if no secret has ever been read from the file. `key` is the name of the file option, for the error message.
+    Raises ProbeFailed if `current_secret` has none. `key` is the name of the file option, for the error message.
     """
     try:
-        return value if path is None else SecretStr(current_secret(path))
+        return value if path is None else SecretStr(current_secret(path, grants_access=grants_access))
     except ConfigurationError as error:
         raise ProbeFailed(Reason.LOCAL, f"{key}: {error}") from None
 

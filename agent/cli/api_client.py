@@ -1,11 +1,12 @@
 """Client of the agents' HTTP API. It tries the local node first, then the others, each with a timeout.
 
-It uses plain http.client so that `status` starts quickly, ignores proxy variables, and sends the token as Bearer. No request is retried on
-the same node. A write that got no response may have been carried out, so it is not sent to the next node.
+It uses plain http.client so that `status` starts quickly, and ignores proxy variables. credentials.py sends the token. No request is
+retried on the same node. A write that got no response may have been carried out, so it is not sent to the next node.
 """
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import http.client
 import json
@@ -19,6 +20,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
+from agent.cli.credentials import Exchange, NotSent, Reply, Token
 from agent.cli.defaults import TOKEN_VARIABLE
 from agent.cli.errors import NoAgentReachable, Refused
 from agent.configuration.address import host_and_port
@@ -81,7 +83,7 @@ class ApiClient:
     addresses: tuple[tuple[str, str, int], ...]
     """The node name, host and port of each agent."""
     tls: ssl.SSLContext | None
-    token: str | None
+    token: Token | None
 
     def only(self, node: str) -> ApiClient:
         """Return a copy of this client that contacts only the given node."""
@@ -96,9 +98,10 @@ class ApiClient:
         return replace(self, addresses=tuple(sorted(self.addresses, key=lambda address: address[0] != node)))
 
     def is_alive(self, node: str, timeout_s: float) -> bool:
-        """Return whether the node's agent passes its liveness probe within the timeout."""
+        """Return whether the node's agent passes its liveness probe within the timeout, or asks for a token (`api.private`)."""
+        anonymous = replace(self.only(node), token=None)
         try:
-            _call_with_timeout(timeout_s, lambda: self.only(node).get("/livez"))
+            _call_with_timeout(timeout_s, lambda: anonymous.get("/livez", also_accept=http.client.UNAUTHORIZED))
         except (TimeoutError, NoAgentReachable, Refused):
             return False
         return True
@@ -139,7 +142,7 @@ class ApiClient:
         for node, host, port in self.addresses:
             try:
                 response = self._request(node, host, port, "POST", path, json.dumps(body).encode())
-            except (ConnectionRefusedError, _NotConnected) as error:
+            except (ConnectionRefusedError, NotSent) as error:
                 failures.append(f"{node}: {_describe_error(error)}")
                 continue
             except (OSError, http.client.HTTPException) as error:
@@ -159,33 +162,21 @@ class ApiClient:
         raise NoAgentReachable("cannot get an answer from any agent (" + "; ".join(failures) + ")")
 
     def _request(self, node: str, host: str, port: int, method: str, path: str, body: bytes | None) -> ApiResponse:
-        def send() -> ApiResponse:
-            connection = self._connection(host, port)
-            try:
+        def request() -> ApiResponse:
+            with contextlib.closing(self._connection(host, port)) as connection:
                 _connect(connection)
-                connection.request(method, path, body, self._headers(body))
-                response = connection.getresponse()
-                content = response.read(MAX_RESPONSE_BYTES + 1)
-                if len(content) > MAX_RESPONSE_BYTES:
-                    raise http.client.HTTPException("the response is too large")
-                return ApiResponse(node, response.status, content)
-            finally:
-                connection.close()
+                send = functools.partial(_send, connection, method, path, body)
+                reply = (
+                    send(None) if self.token is None else self.token.send_with(Exchange(connection, node, method, path, body or b"", send))
+                )
+                return ApiResponse(node, reply.status, reply.body)
 
-        return _call_with_timeout(RESPONSE_TIMEOUT_S, send)
+        return _call_with_timeout(RESPONSE_TIMEOUT_S, request)
 
     def _connection(self, host: str, port: int) -> http.client.HTTPConnection:
         if self.tls is None:
             return http.client.HTTPConnection(host, port, timeout=CONNECT_TIMEOUT_S)
         return http.client.HTTPSConnection(host, port, timeout=CONNECT_TIMEOUT_S, context=self.tls)
-
-    def _headers(self, body: bytes | None) -> dict[str, str]:
-        headers = {} if body is None else {"Content-Type": "application/json"}
-        return headers if self.token is None else headers | {"Authorization": f"Bearer {self.token}"}
-
-
-class _NotConnected(OSError):
-    """The connection was not made: nothing was sent."""
 
 
 class _NoResponse(TimeoutError):
@@ -196,9 +187,21 @@ def _connect(connection: http.client.HTTPConnection) -> None:
     try:
         connection.connect()
     except OSError as error:
-        raise _NotConnected(_describe_error(error)) from None
+        raise NotSent(_describe_error(error)) from None
     if connection.sock is not None:
         connection.sock.settimeout(RESPONSE_TIMEOUT_S)
+
+
+def _send(connection: http.client.HTTPConnection, method: str, path: str, body: bytes | None, authorization: str | None) -> Reply:
+    if connection.sock is None:
+        _connect(connection)
+    headers = {} if body is None else {"Content-Type": "application/json"}
+    connection.request(method, path, body, headers if authorization is None else headers | {"Authorization": authorization})
+    response = connection.getresponse()
+    content = response.read(MAX_RESPONSE_BYTES + 1)
+    if len(content) > MAX_RESPONSE_BYTES:
+        raise http.client.HTTPException("the response is too large")
+    return Reply(response.status, response.headers, content)
 
 
 def _call_with_timeout(timeout_s: float, work: Callable[[], T]) -> T:
@@ -247,8 +250,14 @@ def client_at(api: Mapping[str, str], first: str | None, token_file: Path | None
     """Return a client for the agents in `api`, which maps node names to addresses."""
     names = sorted(api, key=lambda name: (name != first, name))
     addresses = tuple((name, *host_and_port(api[name])) for name in names)
-    token = (os.environ.get(TOKEN_VARIABLE) or None) if token_file is None else read_secret(token_file, trim=True)
-    return ApiClient(addresses, None if tls is None else _tls_context(tls), token)
+    return ApiClient(addresses, None if tls is None else _tls_context(tls), _token(token_file))
+
+
+def _token(file: Path | None) -> Token | None:
+    if file is not None:
+        return Token(read_secret(file, trim=True), file.stat().st_uid)
+    secret = os.environ.get(TOKEN_VARIABLE, "").strip()
+    return Token(secret) if secret else None
 
 
 def _tls_context(tls: ApiTls) -> ssl.SSLContext:

@@ -60,7 +60,7 @@ class _Entry(BaseModel):
 class _File(BaseModel):
     model_config = ConfigDict(extra="forbid", frozen=True)
 
-    tokens: tuple[_Entry, ...] = Field(min_length=1)
+    tokens: tuple[_Entry, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,13 +81,11 @@ class Tokens:
     entries: tuple[tuple[bytes, Bearer], ...]
 
     @property
-    def is_loaded(self) -> bool:
-        """A usable file has at least one token."""
-        return bool(self.entries)
+    def digests(self) -> tuple[bytes, ...]:
+        return tuple(digest for digest, _ in self.entries)
 
-    def bearer_of(self, token: str) -> Bearer | None:
-        """Return the token's owner, or None. It takes as long for a wrong token as for a right one."""
-        token_hash = hashlib.sha256(token.encode("utf-8", "surrogatepass")).digest()
+    def bearer_with(self, token_hash: bytes) -> Bearer | None:
+        """Return the owner of the token with this hash, or None. It takes as long for a wrong token as for a right one."""
         match: Bearer | None = None
         for digest, bearer in self.entries:
             if hmac.compare_digest(digest, token_hash):
@@ -95,24 +93,26 @@ class Tokens:
         return match
 
 
+_UNUSABLE = Tokens(())
+
+
 class TokenFile:
-    """The tokens of a file that may change. There are none until it has been usable."""
+    """The tokens of a file that may change. There are none while it is unusable."""
 
     def __init__(self, path: Path) -> None:
-        self._file = ReloadingFile((path,), partial(load_tokens, path), Tokens(()))
+        self._file = ReloadingFile((path,), partial(load_tokens, path), _UNUSABLE, grants_access=True)
         self._file.get()
 
     async def catch_up(self) -> None:
         await self._file.catch_up()
 
     @property
-    def is_loaded(self) -> bool:
-        """Whether the file is usable, or has been."""
-        return self._file.get().is_loaded
+    def current(self) -> Tokens:
+        return self._file.get()
 
-    def bearer_of(self, token: str) -> Bearer | None:
-        """Return the token's owner according to the last usable version of the file, or None."""
-        return self._file.get().bearer_of(token)
+    @property
+    def is_usable(self) -> bool:
+        return self.current is not _UNUSABLE
 
 
 def load_tokens(path: Path) -> Tokens:

@@ -163,7 +163,8 @@ class Subsystems:
         postgres_groups = [name for name in parts.groups if parts.configuration.groups[name].engine == "postgres"]
         postgres_group = postgres_groups[0] if len(postgres_groups) == 1 else None
         sources = Sources(self._status, self._operations, self._remediations, self._silences, self._heartbeats, postgres_group)
-        application = make_app(sources, parts.metrics, Access(parts.tokens, private=parts.configuration.api.private), peers)
+        access = Access(parts.tokens, private=parts.configuration.api.private, node=parts.node)
+        application = make_app(sources, parts.metrics, access, peers)
         address = parts.configuration.nodes[parts.node].listen_address
         host, port = host_and_port(address)
         self._serving = await serve(application, host, port, parts.configuration.api.tls)

@@ -19,6 +19,7 @@ from pydantic_core import to_json
 
 from agent.configuration.address import is_local_only
 from agent.configuration.model import ApiTls
+from agent.coordination.peers.signing import PEER_HEADER, STAMP_HEADER
 from agent.reporting.metrics import Metrics
 from agent.toolkit.errors import CoordinationError, CoordinationRefused, QuorateError, RequestRefused
 from agent.toolkit.security.tls import server_context
@@ -152,9 +153,21 @@ def _remediation_routes(sources: Sources) -> tuple[Route, ...]:
 def _with_authorization(access: Access, level: AccessLevel, handler: RouteHandler) -> Handler:
     async def handle(request: web.Request) -> web.StreamResponse:
         request[api.WHO] = await access.authorize(request, level)
-        return await handler(request)
+        if request.path not in STREAMS:
+            return await handler(request)
+        guard = asyncio.create_task(_end_when_revoked(access, level, request), name=f"guard {request.path}")
+        try:
+            return await handler(request)
+        finally:
+            guard.cancel()
 
     return handle
+
+
+async def _end_when_revoked(access: Access, level: AccessLevel, request: web.Request) -> None:
+    await access.wait_until_revoked(request, level)
+    if request.transport is not None:
+        request.transport.abort()
 
 
 @web.middleware
@@ -163,9 +176,11 @@ async def _errors_as_json(request: web.Request, handler: Handler) -> web.StreamR
     try:
         return await handler(request)
     except web.HTTPException as error:
-        if error.status in {401, 403} and request.method == "POST":
+        if error.status in {401, 403} and request.method == "POST" and STAMP_HEADER not in error.headers:
             log.warning("write.refused", path=request.path, peer=request.remote, sentence=error.text)
-        headers = [(name, value) for name, value in error.headers.items() if name in {"WWW-Authenticate", "Allow"}]
+        headers = [
+            (name, value) for name, value in error.headers.items() if name in {"WWW-Authenticate", "Allow", PEER_HEADER, STAMP_HEADER}
+        ]
         return _error(error.status, _error_message(error), headers)
     except (CoordinationRefused, RequestRefused) as error:
         return _error(409, str(error))

@@ -1,7 +1,7 @@
 """The peer keys with which agents authenticate each other (`api.peer_key_file`). One key per line; the first signs, all are accepted.
 
-A key that is removed from the file is accepted for KEY_GRACE_S longer, so that the only key can be replaced on one node after another. A
-restarted agent knows only the file. Keys never appear in a message, a log or a repr.
+A key that is removed from the file is accepted for KEY_GRACE_S longer, so that the only key can be replaced on one node after another. An
+unusable file counts as the removal of all keys. A restarted agent knows only the file. Keys never appear in a message, a log or a repr.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ class AcceptedKeys(Protocol):
 
 @dataclass(frozen=True, slots=True, repr=False)
 class PeerKeys:
-    """All keys of the file, in its order; at least one."""
+    """All keys of the file, in its order."""
 
     keys: tuple[bytes, ...]
 
@@ -65,10 +65,11 @@ def load_peer_keys(file: Path) -> PeerKeys:
 
 
 class PeerKeyFile:
-    """The keys in a file that is reloaded when it changes. Until it is usable, the only key is a random one that no peer has."""
+    """The keys in a file that is reloaded when it changes. Without any, the only key is a random one that no peer has."""
 
     def __init__(self, file: Path, clock: Clock) -> None:
-        self._file = ReloadingFile((file,), partial(load_peer_keys, file), PeerKeys(((clock.nonce() + clock.nonce()).encode(),)))
+        self._file = ReloadingFile((file,), partial(load_peer_keys, file), PeerKeys(()), grants_access=True)
+        self._random_key = (clock.nonce() + clock.nonce()).encode()
         self._path = file
         self._clock = clock
         self._current = self._file.get().keys
@@ -80,12 +81,14 @@ class PeerKeyFile:
         now = self._clock.now()
         current = self._file.get().keys
         if current != self._current:
-            self._removed_at |= dict.fromkeys(self._current, now.after(-self._age_s()))
+            self._removed_at = dict.fromkeys(self._current, now.after(-self._age_s())) | {
+                key: removed_at for key, removed_at in self._removed_at.items() if key not in self._current
+            }  # the last signing key comes first
         self._current = current
         self._removed_at = {
             key: removed_at for key, removed_at in self._removed_at.items() if observer_elapsed_s(removed_at, now) < KEY_GRACE_S
         }
-        return (*current, *(key for key in self._removed_at if key not in current))
+        return (*current, *(key for key in self._removed_at if key not in current)) or (self._random_key,)
 
     @property
     def signing_key(self) -> bytes:

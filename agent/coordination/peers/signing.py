@@ -101,38 +101,30 @@ class Verdict(Enum):
     """The request is not signed with an accepted key, or is addressed to another node."""
 
 
-class PeerVerifier:
-    """The receiving side: issues stamps, and admits each signed request once."""
+class ReplayGuard:
+    """Issues stamps that are valid for `ttl_s`, and admits each request that has one once."""
 
-    def __init__(self, node: str, keys: AcceptedKeys, clock: Clock) -> None:
-        self.node = node
-        self._keys = keys
+    def __init__(self, clock: Clock, ttl_s: float = STAMP_TTL_S) -> None:
         self._clock = clock
+        self._ttl_ns = ttl_s * NANOSECONDS
         self._incarnation = clock.nonce()
         self._nonces: dict[tuple[str, str], int] = {}
-
-    def independent_copy(self) -> PeerVerifier:
-        """Return a verifier with the same keys, but its own stamps and nonces."""
-        return PeerVerifier(self.node, self._keys, self._clock)
 
     def stamp(self) -> str:
         """Return a new stamp: this agent's incarnation and its current boot clock."""
         return f"{self._incarnation}-{self._clock.now().boot_ns}"
 
-    def verify(self, request: SignedRequest, mac: str) -> tuple[Verdict, bytes]:
-        """Authenticate a request. Return the verdict, and the key with which to sign the reply."""
-        key = find_signing_key(request, mac, self._keys)
-        if key is None or request.receiver != self.node or not request.nonce or not request.sender:
-            return Verdict.STRANGER, self._keys.signing_key
+    def admit(self, request: SignedRequest) -> bool:
+        """Return whether the request's stamp is valid and its nonce is new. Call it only for a correct signature."""
         now_ns = self._clock.now().boot_ns
         issued_ns = self._stamp_issued_ns(request.stamp)
         self._expire_nonces(now_ns)
         nonce_id = (request.sender, request.nonce)
         is_replay = nonce_id in self._nonces
-        if issued_ns is None or not 0 <= now_ns - issued_ns <= STAMP_TTL_S * NANOSECONDS or is_replay or len(self._nonces) >= MAX_NONCES:
-            return Verdict.STALE, key
+        if issued_ns is None or not 0 <= now_ns - issued_ns <= self._ttl_ns or is_replay or len(self._nonces) >= MAX_NONCES:
+            return False
         self._nonces[nonce_id] = issued_ns
-        return Verdict.ADMITTED, key
+        return True
 
     def _stamp_issued_ns(self, stamp: str) -> int | None:
         incarnation, _, issued_ns = stamp.partition("-")
@@ -142,6 +134,24 @@ class PeerVerifier:
     def _expire_nonces(self, now_ns: int) -> None:
         """Drop the nonces whose stamps have expired. A replay of such a request is refused because of its stamp."""
         if len(self._nonces) >= MAX_NONCES // 2:
-            self._nonces = {
-                nonce_id: issued_ns for nonce_id, issued_ns in self._nonces.items() if now_ns - issued_ns <= STAMP_TTL_S * NANOSECONDS
-            }
+            self._nonces = {nonce_id: issued_ns for nonce_id, issued_ns in self._nonces.items() if now_ns - issued_ns <= self._ttl_ns}
+
+
+class PeerVerifier(ReplayGuard):
+    """The receiving side: admits each request that is signed with a peer key once."""
+
+    def __init__(self, node: str, keys: AcceptedKeys, clock: Clock) -> None:
+        super().__init__(clock)
+        self.node = node
+        self._keys = keys
+
+    def independent_copy(self) -> PeerVerifier:
+        """Return a verifier with the same keys, but its own stamps and nonces."""
+        return PeerVerifier(self.node, self._keys, self._clock)
+
+    def verify(self, request: SignedRequest, mac: str) -> tuple[Verdict, bytes]:
+        """Authenticate a request. Return the verdict, and the key with which to sign the reply."""
+        key = find_signing_key(request, mac, self._keys)
+        if key is None or request.receiver != self.node or not request.nonce or not request.sender:
+            return Verdict.STRANGER, self._keys.signing_key
+        return Verdict.ADMITTED if self.admit(request) else Verdict.STALE, key

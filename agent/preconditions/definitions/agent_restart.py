@@ -29,8 +29,8 @@ FILE_TIMEOUT_S = 8.0
 _EFFECTS = {
     Need.START: (Severity.CRITICAL, "its agent uses the previous contents, and would not start again"),
     Need.API: (Severity.CRITICAL, "its API refuses all connections after a start of its agent, also from load balancers and other agents"),
-    Need.TOKENS: (Severity.WARNING, "no change to its tokens is in effect, and its API is closed after a start of its agent"),
-    Need.PEERS: (Severity.WARNING, "it cannot take part in failsafe mode after a start of its agent"),
+    Need.TOKENS: (Severity.WARNING, "its API accepts no token, so it takes no commands or alerts"),
+    Need.PEERS: (Severity.WARNING, "it cannot take part in failsafe mode after an hour, or after a start of its agent"),
 }
 
 
@@ -110,7 +110,7 @@ def configuration_loaded(context: Context) -> Iterator[Observation]:
 @precondition(
     Scope.NODE,
     Severity.CRITICAL,
-    consequence="the agent uses the previous contents, and would not start again or would lose its API",
+    consequence="the agent would not start again, or its API is or would be closed",
     remedy="Repair the file. The agent loads it without a reload",
     applies=_start_files,
     every_s=10.0,

@@ -43,17 +43,17 @@ def read_secret(file: Path, *, trim: bool = False) -> str:
     return secret
 
 
-def current_secret(file: Path, *, trim: bool = False) -> str:
+def current_secret(file: Path, *, trim: bool = False, grants_access: bool = False) -> str:
     """Return the secret like `read_secret`, but read the file again only if `stat` shows that it has changed.
 
-    If the file becomes unusable, the last secret that was read is returned.
+    If the file becomes unusable, the last secret that was read is returned, unless it is one that clients must present (`grants_access`).
     """
-    return _reloading_secret(file, trim).get()
+    return _reloading_secret(file, trim, grants_access).get()
 
 
 @lru_cache(maxsize=4096)
-def _reloading_secret(file: Path, trim: bool) -> ReloadingFile[str]:
-    return ReloadingFile((file,), partial(read_secret, file, trim=trim))
+def _reloading_secret(file: Path, trim: bool, grants_access: bool) -> ReloadingFile[str]:
+    return ReloadingFile((file,), partial(read_secret, file, trim=trim), grants_access=grants_access)
 
 
 def read_private_file(file: Path, max_bytes: int, size_hint: str) -> str:

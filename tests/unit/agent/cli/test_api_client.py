@@ -25,8 +25,8 @@ from tests.unit.agent.web.test_access import OPERATOR, tokens
 PAUSE_REQUEST = {"kind": "pause", "group": "pg-main"}
 
 
-def client(*ports: int, token: str | None = None) -> ApiClient:
-    return ApiClient(tuple((f"n{number}", "127.0.0.1", port) for number, port in enumerate(ports, start=1)), None, token)
+def client(*ports: int) -> ApiClient:
+    return ApiClient(tuple((f"n{number}", "127.0.0.1", port) for number, port in enumerate(ports, start=1)), None, None)
 
 
 @contextmanager

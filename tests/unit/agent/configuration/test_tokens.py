@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from agent.configuration.tokens import Role, Tokens, load_tokens
+from agent.coordination.peers.token_signing import digest_of
 from agent.toolkit.errors import ConfigurationError
 
 TOKEN = "correct horse battery staple"
@@ -34,15 +35,15 @@ def test_token_can_be_configured_as_a_hash_or_in_plain_text(tmp_path: Path) -> N
             "  - {name: anna, roles: [operator], token: 0123456789012345}\n",
         )
     )
-    grafana = tokens.bearer_of(TOKEN)
-    anna = tokens.bearer_of("0123456789012345")
+    grafana = tokens.bearer_with(digest_of(TOKEN))
+    anna = tokens.bearer_with(digest_of("0123456789012345"))
     assert grafana is not None
     assert anna is not None
     assert (grafana.name, grafana.has_role(Role.READ), grafana.has_role(Role.OPERATOR)) == ("grafana", True, False)
     assert (anna.name, anna.has_role(Role.READ), anna.has_role(Role.OPERATOR)) == ("anna", True, True)
-    assert tokens.bearer_of(TOKEN + " ") is None
-    assert tokens.bearer_of("") is None
-    assert tokens.bearer_of(HASH) is None, "the hash is not the token"
+    assert tokens.bearer_with(digest_of(TOKEN + " ")) is None
+    assert tokens.bearer_with(digest_of("")) is None
+    assert tokens.bearer_with(digest_of(HASH)) is None, "the hash is not the token"
     assert HASH not in repr(tokens)
     assert TOKEN not in repr(Tokens(tokens.entries))
 
@@ -50,7 +51,6 @@ def test_token_can_be_configured_as_a_hash_or_in_plain_text(tmp_path: Path) -> N
 @pytest.mark.parametrize(
     ("text", "fragment"),
     [
-        ("tokens: []\n", "at least 1"),
         ("tokens:\n  - {name: a, roles: [read]}\n", "exactly one of sha256 and token"),
         (f"tokens:\n  - {{name: a, roles: [read], sha256: {HASH}, token: {TOKEN}}}\n", "exactly one of sha256 and token"),
         (f"tokens:\n  - {{name: a, roles: [read], sha256: {TOKEN}}}\n", "64 hexadecimal digits"),
@@ -68,6 +68,10 @@ def test_invalid_tokens_file_gives_errors_that_omit_the_token(tmp_path: Path, te
     errors = problems(tmp_path, text)
     assert any(fragment in line for line in errors), errors
     assert all(line.startswith("/tokens.yaml:") for line in errors)
+
+
+def test_empty_list_is_valid(tmp_path: Path) -> None:
+    assert load_tokens(write(tmp_path, "tokens: []\n")).entries == ()
 
 
 def test_a_file_that_all_users_may_read_is_refused(tmp_path: Path) -> None:

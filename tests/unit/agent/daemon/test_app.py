@@ -274,7 +274,7 @@ async def test_token_removed_from_its_file_is_no_longer_accepted(config: Path) -
         assert await status() == 401
         file.write_text("tokens: [")
         assert await status() == 401
-        await agent.wait_for_line("previous contents remain in use")
+        await agent.wait_for_line("the agent continues without it")
 
 
 @pytest.mark.extended

@@ -1,15 +1,20 @@
 from __future__ import annotations
 
+import asyncio
 import base64
 import json
 from collections.abc import Mapping
+from pathlib import Path
 
+import aiohttp
 import pytest
 
 from agent.configuration.tokens import Bearer, Role, TokenFile, Tokens
 from agent.toolkit.reloading_files import ReloadingFile
-from agent.web import access
+from agent.web import local_client
 from agent.web.access import Access
+from tests.features import require_root
+from tests.polling import WAIT_LIMIT_S
 from tests.unit.agent.web.fake_agent import FakeAgent, HttpResponse, http_request, serving
 
 READER = "reader-token-0123456789"
@@ -61,7 +66,13 @@ PRIVATE = Access(tokens(), private=True)
         ({"Host": "localhost:8480"}, 200),
         (PROXIED, 401),
         ({"Forwarded": "for=192.0.2.9"}, 401),
-        ({"Via": "1.1 proxy"}, 401),
+        ({"Forwarded": 'for="[2001:db8::9]:4711"'}, 401),
+        ({"CF-Connecting-IP": "2001:db8::9"}, 401),
+        ({"X-Client": "unknown, 192.0.2.9:4711"}, 401),
+        ({"Host": "192.0.2.11:8080"}, 401),
+        ({"Host": "[::1"}, 401),
+        ({"User-Agent": "Mozilla/5.0 (rv:140.0) Chrome/140.0.0.0", "If-Modified-Since": "Sat, 09 Jan 2027 20:14:11 GMT"}, 200),
+        ({"Host": "127.0.0.1:9", "Origin": "http://127.0.0.1:9", "Referer": "http://127.0.0.1:9/"}, 200),
         (DNS_REBINDING, 401),
         ({"Origin": "http://evil.example"}, 401),
         (PROXIED | bearer(READER), 200),
@@ -138,7 +149,7 @@ async def test_without_a_tokens_file_other_local_users_cannot_write(
         return uid
 
     # A second user is not available everywhere; test_local_peer.py queries the real kernel.
-    monkeypatch.setattr(access, "uid_of_peer", fake_uid_of_peer)
+    monkeypatch.setattr(local_client, "uid_of_peer", fake_uid_of_peer)
     response, fake_agent = await submit_pause(OPEN, {})
     assert response.status == 403
     assert sentence in json.loads(response.body)["error"]
@@ -149,3 +160,68 @@ async def test_bearer_and_basic_challenges_are_separate_headers() -> None:
     async with serving(FakeAgent(), WITH_TOKENS) as port:
         response = await http_request(port, "/", headers=PROXIED)
     assert [value.split()[0] for name, value in response.headers.items() if name == "WWW-Authenticate"] == ["Bearer", "Basic"]
+
+
+async def status_for_user(uid: int, port: int, path: str, header: str = "Accept: */*") -> int:
+    """Send a request as another user, whom the agent identifies through the real kernel."""
+    script = r'exec 3<> /dev/tcp/127.0.0.1/$0; printf "GET $1 HTTP/1.0\r\nHost: localhost\r\n$2\r\n\r\n" >&3; read -r _ s _ <&3; echo $s'
+    process = await asyncio.create_subprocess_exec("bash", "-c", script, str(port), path, header, user=uid, cwd="/", stdout=-1)
+    return int((await process.communicate())[0])
+
+
+@pytest.mark.parametrize(("policy", "path", "status"), [(WITH_TOKENS, "/health", 401), (PRIVATE, "/metrics", 401), (OPEN, "/metrics", 200)])
+async def test_with_a_tokens_file_another_local_user_needs_a_token(policy: Access, path: str, status: int) -> None:
+    require_root()
+    async with serving(FakeAgent(), policy) as port:
+        assert await status_for_user(65534, port, path) == status
+        assert await status_for_user(65534, port, "/api/v1/status") == status
+        assert await status_for_user(0, port, "/api/v1/status") == 200
+        if policy is not OPEN:
+            assert await status_for_user(65534, port, "/api/v1/status", f"Authorization: Bearer {READER}") == 200
+
+
+ANNAS_FILE = f"tokens: [{{name: anna, roles: [operator], token: {OPERATOR}}}]\n"
+REVOCATIONS = {
+    "edited": lambda file: file.write_text(ANNAS_FILE.replace(OPERATOR, READER)),
+    "empty list": lambda file: file.write_text("tokens: []\n"),
+    "no list": lambda file: file.write_text(f"tokens:\n# - {OPERATOR}\n"),
+    "truncated": lambda file: file.write_text(""),
+    "deleted": Path.unlink,
+    "unusable": lambda file: file.chmod(0o644),
+}
+
+
+@pytest.fixture
+def tokens_file(tmp_path: Path) -> Path:
+    file = tmp_path / "tokens.yaml"
+    file.touch(0o600)
+    file.write_text(ANNAS_FILE)
+    return file
+
+
+@pytest.mark.parametrize("how", REVOCATIONS)
+async def test_revoked_token_stops_working_until_it_is_restored(tokens_file: Path, how: str) -> None:
+    policy = Access(TokenFile(tokens_file))
+    assert await read_status(policy, bearer(OPERATOR)) == 200
+    REVOCATIONS[how](tokens_file)
+    assert await read_status(policy, bearer(OPERATOR)) == 401
+    assert (await submit_pause(policy, bearer(OPERATOR)))[0].status == 401
+    assert (await submit_pause(policy, {}))[0].status == 401, "the agent does not act as if it had no tokens file"
+    assert await read_status(policy, PROXIED, "/groups/pg-main/leader") == 200
+    tokens_file.write_text(ANNAS_FILE)
+    tokens_file.chmod(0o600)
+    assert await read_status(policy, bearer(OPERATOR)) == 200
+
+
+@pytest.mark.parametrize("path", ["/api/v1/events", "/api/v1/live"])
+async def test_stream_of_a_revoked_token_ends(tokens_file: Path, path: str) -> None:
+    async with (
+        serving(FakeAgent(), Access(TokenFile(tokens_file))) as port,
+        aiohttp.ClientSession() as session,
+        session.get(f"http://127.0.0.1:{port}{path}", headers=bearer(OPERATOR)) as response,
+    ):
+        reading = asyncio.ensure_future(response.read())
+        assert (await asyncio.wait({reading}, timeout=1.5))[1] == {reading}
+        REVOCATIONS["empty list"](tokens_file)
+        with pytest.raises(aiohttp.ClientPayloadError):
+            await asyncio.wait_for(reading, WAIT_LIMIT_S)

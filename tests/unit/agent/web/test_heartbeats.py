@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 import io
+from pathlib import Path
 
 import aiohttp
 import pytest
@@ -8,6 +9,8 @@ from aiohttp import web
 from aiohttp.test_utils import TestClient, TestServer
 
 from agent.web import heartbeats
+from checks.heartbeat import HeartbeatOptions
+from checks.network import ProbeFailed
 
 LOG = "status=ok\ncopied 3 files & 2 links\n"
 
@@ -58,3 +61,13 @@ async def test_failure_in_the_body_is_recorded_or_refused(query: str, body: str 
     data = aiohttp.FormData(body, default_to_multipart=True) if isinstance(body, dict) else io.BytesIO(body.encode())
     async with TestClient(TestServer(application)) as client, client.post(f"/job{query}", data=data) as response:
         assert (response.status, recorder.exit_codes) == (200 if exit_codes else 400, exit_codes)
+
+
+def test_token_of_a_deleted_file_is_revoked(tmp_path: Path) -> None:
+    file = tmp_path / "token"
+    file.write_text("0123456789abcdef")
+    options = HeartbeatOptions(period="60s", token_file=file)
+    assert options.current_token() == "0123456789abcdef"
+    file.unlink()
+    with pytest.raises(ProbeFailed):
+        options.current_token()

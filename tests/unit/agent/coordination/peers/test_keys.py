@@ -84,3 +84,17 @@ def test_the_grace_period_begins_when_the_file_changes_not_at_the_next_request(f
         assert keys.keys == (KEY_B.encode(), KEY_A.encode())
     clock.shift_s = KEY_GRACE_S * 1.1
     assert keys.keys == (KEY_B.encode(),)
+
+
+@pytest.mark.parametrize("spoil", [Path.unlink, lambda file: file.chmod(0o644), lambda file: file.write_text("")])
+def test_key_of_an_unusable_file_is_accepted_only_for_the_grace_period(file: Path, spoil) -> None:
+    clock = ShiftedClock()
+    file.write_text(KEY_A)
+    keys = PeerKeyFile(file, clock)
+    file.write_text(KEY_B)
+    assert keys.signing_key == KEY_B.encode()
+    spoil(file)
+    assert keys.keys == (KEY_B.encode(), KEY_A.encode())
+    clock.shift_s = KEY_GRACE_S * 1.1
+    assert {KEY_A.encode(), KEY_B.encode()}.isdisjoint(keys.keys)
+    assert len(keys.signing_key) == 32

@@ -1,6 +1,6 @@
 """Identifies the local user at the other end of a loopback connection, from /proc/net/tcp.
 
-Without a tokens file this is the only authorisation of writes, so it never guesses: an uncertain result is None.
+It authorises requests that have no token, so it never guesses: an uncertain result is None.
 """
 
 from __future__ import annotations

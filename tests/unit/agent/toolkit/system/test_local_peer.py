@@ -5,7 +5,7 @@ import socket
 
 import pytest
 
-from agent.web.local_peer import find_uid, is_loopback, uid_of_peer
+from agent.toolkit.system.local_peer import find_uid, is_loopback, uid_of_peer
 
 
 def connected(host: str) -> tuple[socket.socket, socket.socket]:

@@ -25,7 +25,7 @@ PYTHONS = ("3.11", "3.12", "3.13")
 """The Python versions of Debian 12, Ubuntu 24.04 and Debian 13."""
 EXTRAS = "net,dns,route53,aws,hetzner,notify"
 MACHINES = {"amd64": "x86_64", "arm64": "aarch64"}
-GLIBCS = ("2_28", "2_17")
+GLIBCS = ("2_34", "2_28", "2_17")
 SCRIPTS = ("postinst", "prerm", "postrm")
 CONFFILES = {
     "etc/logrotate.d/quorate": "config/logrotate/quorate",

@@ -352,20 +352,22 @@ groups:                                # failover groups, each with one lease an
                                        # then steps down or is replaced by a forced takeover (never in a group of two voters, which has no
                                        # majority against the leader)
       forced_takeovers: 3              # maximum forced takeovers per hour; after that, none until `quorate resume GROUP`
-    durability: async                  # async: commits wait for no standby. sync: commits wait for every standby in the sync set
-                                       # Redis never waits; with sync, no failover loses a write that WAIT confirmed (docs/redis.md)
-    max_lag: 1MiB                      # maximum replication lag of a failover candidate
+    durability: sync                   # sync: commits wait for every standby in the sync set. async: a failover can lose the last ones.
+                                       # Redis never waits; with sync, no failover loses a write that WAIT confirmed (docs/redis.md).
+                                       # Default: async for Redis, and for Postgres if all of a leader's candidates have nosync
+    max_lag: 1MiB                      # maximum replication lag of a failover candidate, if commits do not wait for it
     on_crash: failover                 # failover or restart: action of the leader when its service crashes
     restart_timeout: 10s               # with on_crash: restart, time allowed before the leader releases the lease
     sync_timeout: 3s                   # with sync: how long commits wait for an unresponsive standby before it is removed from the sync set
                                        # never: strict mode, in which commits wait until a standby confirms them
-    on_diverged: rejoin                # a member with writes that the leader lacks. rejoin: discard them, except after a forced promotion.
-                                       # hold: always keep the member read-only until `quorate reinit`
+    on_diverged: auto                  # a member with writes that the leader lacks. hold: keep it read-only until `quorate reinit`.
+                                       # rejoin: discard them, except after a forced promotion. auto: hold a Postgres if they may have
+                                       # been acknowledged
     cooldown: 1m                       # minimum time between forced takeovers; doubles with each further one within an hour; at least ttl.
                                        # It never delays a failover after the lease has expired
     #sites:                            # for a group that spans sites; default: the sites of its nodes are ignored
       #first: dfw                      # with coordination.consul.sites: the site in which the group is bootstrapped
-      #sync_standby: same_site         # with one Consul cluster: same_site, or other_site to lose no write with a site
+      #sync_standby: other_site        # with one Consul cluster: other_site loses no write with a site; same_site commits faster
       #failover_delay: 1m              # with one Consul cluster: how long other sites wait for the leader's site if it is unreachable
       #independent: false              # true: do not report that its leader is in another site than those of the other groups
     member_checks: []                  # any of alive, deep, disk and wal: checks of each Postgres or Redis member, named NODE-GROUP-KIND

@@ -46,6 +46,7 @@ def group_spec_of(configuration: Configuration, group_name: str) -> GroupSpec:
         preempt_after_s=instance_of(group, min(group.members)).preempt_after_s,
         remote_fence=group.remote_fence is not None,
         holds_diverged=group.on_diverged == "hold",
+        holds_lost_writes=group.on_diverged == "auto",
         required_fences=required_fences_of(group),
         hooks=hook_roles(group),
         dns_ttl_s=float(max((routing.dns.ttl for routing in group.follows_leader if routing.dns is not None), default=0)),

@@ -37,7 +37,7 @@ from agent.configuration.sections.objective import OBJECTIVE_SCHEMA
 from agent.configuration.sections.preconditions import Preconditions
 from agent.configuration.sections.remediations import Alerts, Remediation
 from agent.configuration.sections.traffic import Split
-from agent.decision.group import Candidacy, Durability, FenceLayer, OnCrash, SyncStandby
+from agent.decision.group import Candidacy, Durability, FenceLayer, OnCrash, SyncStandby, rules_out_sync
 from agent.decision.severity import Severity
 from agent.toolkit.option_types import AbsolutePath, Duration, DurationOrNever, Size
 from agent.toolkit.security.masking import MASK
@@ -253,6 +253,10 @@ class Member(OpenSection):
     noloadbalance: bool = False
     """Send no readers to this member: the `replica` and `sync` endpoints of its agent return 503."""
 
+    @property
+    def candidacy(self) -> Candidacy:
+        return Candidacy(self.priority, self.nofailover, self.nosync, self.noloadbalance)
+
 
 class EngineSection(OpenSection):
     """Engine settings for the whole group. Each member can override them or add missing ones."""
@@ -288,8 +292,8 @@ class GroupSites(Section):
 
     first: Text | None = None
     """If each site has its own coordinator: the site in which the group is bootstrapped. It has no effect after the group has moved."""
-    sync_standby: SyncStandby = SyncStandby.SAME_SITE
-    """With one coordinator: the preferred site of the synchronous standby. other_site loses no write with a site, but slows commits."""
+    sync_standby: SyncStandby = SyncStandby.OTHER_SITE
+    """With one coordinator: the preferred site of the synchronous standby. same_site is faster, but can lose commits with a site."""
     failover_delay: Duration = 60.0
     """With one coordinator: how long the members of other sites wait for the leader's site while that is unreachable."""
     independent: bool = False
@@ -307,6 +311,11 @@ def _or_defaults(sites: GroupSites | None) -> GroupSites:
 SYNC_TIMEOUT_S = 3.0
 
 
+def _default_durability(keys: dict[str, Any]) -> Durability:
+    is_possible = not rules_out_sync(member.candidacy for member in keys.get("members", {}).values())
+    return Durability.SYNC if keys.get("engine") == "postgres" and is_possible else Durability.ASYNC
+
+
 class Group(Section):
     """A failover group: the members that run one service, with one lease and one leader."""
 
@@ -322,18 +331,18 @@ class Group(Section):
     """Required fencing layers. auto: all that the host supports, at least seal and watchdog. An empty list DISABLES fencing."""
     quorum: Quorum = Quorum()
     """Forced takeover of a leader that still renews its lease."""
-    durability: Durability = Durability.ASYNC
-    """Replication mode. async: commits wait for no standby. sync: they wait for the sync set, or Redis keeps what WAIT confirmed."""
+    durability: Durability = Field(default_factory=_default_durability)
+    """sync, the default for Postgres: commits wait for a standby, or Redis keeps what WAIT confirmed. async: a failover can lose writes."""
     max_lag: Size = 1 << 20
-    """Maximum replication lag of a failover candidate."""
+    """Maximum replication lag of a failover candidate, if commits do not wait for it."""
     on_crash: OnCrash = OnCrash.FAILOVER
     """Action of the leader when its service crashes while the agent keeps running."""
     restart_timeout: Duration = 10.0
     """If `on_crash` is restart: time allowed for the restart before the leader releases the lease."""
     sync_timeout: Annotated[DurationOrNever, Field(json_schema_extra={"default": "3s"})] = SYNC_TIMEOUT_S
     """If `durability` is sync: how long commits wait for an unresponsive standby. never: they never continue without a standby."""
-    on_diverged: Literal["rejoin", "hold"] = "rejoin"
-    """What happens to a member with writes that the leader lacks. rejoin: they are discarded. hold: it is read-only until `reinit`."""
+    on_diverged: Literal["auto", "rejoin", "hold"] = "auto"
+    """For a member with writes that the leader lacks. hold: keep them. rejoin: discard them. auto: keep acknowledged ones."""
     cooldown: Duration = 60.0
     """Minimum time between forced takeovers. It doubles with each further one within an hour."""
     sites: Annotated[GroupSites | None, AfterValidator(_or_defaults)] = None
@@ -386,10 +395,7 @@ class Group(Section):
 
     @property
     def candidacies(self) -> dict[str, Candidacy]:
-        return {
-            name: Candidacy(member.priority, member.nofailover, member.nosync, member.noloadbalance)
-            for name, member in self.members.items()
-        }
+        return {name: member.candidacy for name, member in self.members.items()}
 
     def section(self) -> EngineSection | None:
         """Return the engine section that applies to all members, or None if the group has none."""

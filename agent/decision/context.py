@@ -359,16 +359,18 @@ class Context:
         """Return why the local data is kept read-only for an operator, or None if it is not."""
         if self.record is None or self.view.coordination.went_back or not self.is_member or not self.engine.has_data:
             return None
-        return divergence.reason_to_hold(self.view, self.record)
+        return divergence.reason_to_hold(self.view, self.record, self.engine)
 
     @property
     def may_have_diverged(self) -> bool:
         """Return whether the local data may be the only copy of some writes, so that a start must not apply other WAL."""
         if self.record is None or not self.engine.has_data:
             return False
-        if divergence.pending_overrides(self.view, self.record):
+        if divergence.pending_overrides(self.view, self.record) or divergence.predates_a_loss(self.view, self.record, self.engine):
             return True
-        return self.group.holds_diverged and (divergence.was_primary(self.view.service) or self.diverged is not None)
+        may_lose_writes_next = self.was_released and not self.record.protects_commits and has_durable_data(self.engine)
+        holds = self.group.holds_diverged or (self.group.holds_lost_writes and may_lose_writes_next)
+        return holds and (divergence.was_primary(self.view.service) or self.diverged is not None)
 
     @once
     def recovery(self) -> OpenOrder | None:

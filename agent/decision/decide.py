@@ -127,7 +127,7 @@ def _updated_memory(ctx: Context) -> Memory:
 
 def _asynchronous_primary_lsn(ctx: Context) -> int | None:
     record = ctx.record
-    leader = None if record is None or record.sync_set is not None else ctx.view.members.get(record.holder)
+    leader = None if record is None or record.protects_commits else ctx.view.members.get(record.holder)
     return None if leader is None or leader.state is not ServiceState.PRIMARY or leader.position is None else leader.position.lsn
 
 

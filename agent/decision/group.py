@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from enum import StrEnum
 
@@ -78,6 +78,12 @@ class Candidacy:
         return self.may_lead and not self.nosync
 
 
+def rules_out_sync(members: Iterable[Candidacy]) -> bool:
+    """Return whether some leader has failover candidates, and all of them have `nosync`. In `sync`, it would have no failover."""
+    candidates = [candidacy for candidacy in members if candidacy.may_lead]
+    return len(candidates) > 1 and sum(candidacy.may_be_synchronous for candidacy in candidates) < 2
+
+
 @dataclass(frozen=True)
 class GroupSpec:
     """One failover group as configured on this node."""
@@ -118,6 +124,8 @@ class GroupSpec:
     sites: Sites | None = None
     keeps_confirmed_writes: bool = False
     """`durability: sync` for Redis. Its replication is `async`, but no member is promoted that may lack a write that a replica has."""
+    holds_lost_writes: bool = False
+    """Whether a member with writes that the leader lacks is kept, unless the lease record proves that none of them was acknowledged."""
 
     @property
     def configured_durability(self) -> Durability:

@@ -203,7 +203,14 @@ class LeaseRecord:
     It is 0 only if nothing is lost, and None if a loss cannot be excluded. It is reported, and affects no election.
     """
     required: Position | None = None
-    """In `async`, the end of the commits that are too old to be lost in a failover. See required.py. Older agents ignore and drop it."""
+    """Unless it `protects_commits`, the end of the commits that are too old to be lost in a failover. See required.py."""
+    lossless_since: int | None = None
+    """No takeover has lost an acknowledged write of this timeline or a later one. Read it with `divergence.lossless_since`."""
+
+    @property
+    def protects_commits(self) -> bool:
+        """Return whether every acknowledged commit has waited for the sync set. Otherwise the limits of `async` apply to a failover."""
+        return self.sync_set is not None and not self.has_unprotected_commits
 
     @property
     def last_timeline(self) -> int:
@@ -265,10 +272,9 @@ def encode_record(record: LeaseRecord) -> bytes:
         del value["overrides"]
     if not record.has_unprotected_commits:
         del value["has_unprotected_commits"]
-    if record.lost_bytes is None:
-        del value["lost_bytes"]
-    if record.required is None:
-        del value["required"]
+    for name in ("lost_bytes", "required", "lossless_since"):
+        if value[name] is None:
+            del value[name]
     return json.dumps(value, separators=(",", ":"), default=lambda nested: [*_fields_of(nested).values()]).encode()
 
 
@@ -330,6 +336,7 @@ def _record_of(raw: dict[str, object]) -> LeaseRecord:
         has_unprotected_commits=_boolean(raw.get("has_unprotected_commits", False)),
         lost_bytes=None if raw.get("lost_bytes") is None else _integer(raw["lost_bytes"]),
         required=_position_of(raw.get("required")),
+        lossless_since=None if raw.get("lossless_since") is None else _integer(raw["lossless_since"]),
     )
 
 

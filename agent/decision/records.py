@@ -12,7 +12,7 @@ from agent.decision.engine_contract import has_durable_data
 from agent.decision.group import Durability, FenceLayer
 from agent.decision.lease import MAX_FORCED_EPOCHS, RESERVED_LSN, Acknowledged, Debt, LeaseRecord, LeaseState, Position, Promotion
 from agent.decision.operator import handover_loss
-from agent.decision.replication import acknowledged, durability, required
+from agent.decision.replication import acknowledged, divergence, durability, required
 from agent.decision.resume import resume_refusal
 from agent.decision.safeguards import (
     is_sealed,
@@ -85,6 +85,7 @@ def takeover_record(ctx: Context, cause: str) -> LeaseRecord:
     voters = _voters(ctx, ctx.record)
     # An `async` election allowed it to be up to max_lag behind the acknowledged position.
     becomes_sync = ctx.record.sync_set is None and _inherited_sync_set(ctx) is not None
+    lost_bytes = handover_loss.at_takeover(ctx)
     return replace(
         first_record(ctx),
         epoch=epoch,
@@ -103,9 +104,14 @@ def takeover_record(ctx: Context, cause: str) -> LeaseRecord:
         paused=ctx.record.paused and bool(resume_refusal(ctx)),
         overrides=ctx.record.overrides,
         has_unprotected_commits=ctx.record.has_unprotected_commits,
-        lost_bytes=handover_loss.at_takeover(ctx),
+        lost_bytes=lost_bytes,
+        lossless_since=_lossless_since(ctx, ctx.record) if lost_bytes == 0 else None,
         required=candidate.required_position(ctx.group, ctx.record_for_release(ctx.record), ctx.view.members, ctx.engine, ctx.now),
     )
+
+
+def _lossless_since(ctx: Context, record: LeaseRecord) -> int | None:
+    return divergence.lossless_since(record) if ctx.group.holds_lost_writes and has_durable_data(ctx.engine) else None
 
 
 def _last_acknowledged(ctx: Context, record: LeaseRecord) -> Acknowledged | None:
@@ -149,14 +155,14 @@ def _inherited_debts(ctx: Context) -> tuple[Debt, ...]:
 def released_record(ctx: Context, cause: str) -> LeaseRecord:
     """Return the record that releases the lease. For a switchover, it names the target and the primary's final position.
 
-    After a forced stop that position is only a lower bound. It is left out in `async`, where no sync set has the remaining commits.
+    After a forced stop that position is only a lower bound. It is left out unless a sync set has the remaining commits.
     """
     assert ctx.held_lease is not None
     target = switchover_target(ctx)
     record = ctx.record_for_release(ctx.held_lease.record)
     if ctx.engine.has_data and not ctx.engine.survives_a_crash:  # the others must not wait for data that is known to be lost
         record = replace(record, wrote_to=candidate.last_leader_position(ctx.group, record, ctx.members_before_fence, ctx.engine, ctx.now))
-    is_end_unknown = record.sync_set is None and has_durable_data(ctx.engine) and not ctx.view.service.is_position_final
+    is_end_unknown = not record.protects_commits and has_durable_data(ctx.engine) and not ctx.view.service.is_position_final
     return replace(
         record,
         incarnation=ctx.view.incarnation,
@@ -166,6 +172,7 @@ def released_record(ctx: Context, cause: str) -> LeaseRecord:
         heir=target,
         acknowledged=_last_acknowledged(ctx, record),
         lost_bytes=handover_loss.at_release(ctx, target),
+        lossless_since=_lossless_since(ctx, record),
         required=candidate.required_position(ctx.group, record, ctx.members_before_fence, ctx.engine, ctx.now),
         final_position=None if (target is None and not ctx.demoted_for) or is_end_unknown else ctx.view.service.position,
         forced_epochs=(*ctx.held_lease.record.forced_epochs, *((ctx.held_lease.epoch,) if must_yield_to_votes(ctx) else ()))[
@@ -196,7 +203,7 @@ def required_by_leader(ctx: Context) -> Position | None:
     """Return the required position for this leader's next renewal or failsafe request."""
     assert ctx.held_lease is not None
     record = ctx.held_lease.record
-    return required.with_required(record, ctx.memory.commit_ages).required if record.sync_set is None else None
+    return None if record.protects_commits else required.with_required(record, ctx.memory.commit_ages).required
 
 
 def _wrote_to(ctx: Context) -> Position | None:

@@ -68,7 +68,7 @@ def build_group_status(
         lease_remaining_s=lease_remaining_s(view, now),
         lease_moved_s=None if observed_lease is None else max(0.0, observer_elapsed_s(observed_lease.since, now)),
         paused=record is not None and record.paused,
-        durability=view.group.configured_durability.value,
+        durability=_durability(view).value,
         sync_set=None if record is None else record.sync_set,
         failover_possible=not blocking,
         blocking=blocking,
@@ -92,6 +92,14 @@ def build_group_status(
         max_lag_bytes=None if view.group.engine == "service" else view.group.max_lag_bytes,
         is_strict=view.group.is_strict and view.group.durability is Durability.SYNC,
     )
+
+
+def _durability(view: View) -> Durability:
+    """Return the mode that is in force. For Postgres that is the leader's, which differs from this node's while a change is rolled out."""
+    record = view.lease.record
+    if record is None or view.group.engine != "postgres":
+        return view.group.configured_durability
+    return Durability.ASYNC if record.sync_set is None else Durability.SYNC
 
 
 def _reported_findings(view: View, now: Instant) -> Iterator[Finding]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, cast
@@ -12,6 +12,7 @@ from typing import Any, cast
 from agent.configuration.loader import format_problems, read_text
 from agent.configuration.parsing.document import Tree, UnreadableDocument, read_document, read_foreign_document
 from agent.configuration.references.drill_references import CLIENT_KEYS
+from agent.decision.group import Candidacy, rules_out_sync
 from agent.setup import catalogue, coordinator, defaults, detect_postgres, neighbours, sources
 from agent.setup.coordinator import CoordinatorOptions
 from agent.setup.detect_redis import RunningRedis, read_redis, running_redis
@@ -25,9 +26,10 @@ _GROUP: Keys = {"members": {"*": {}}, "postgres": {login: {} for login in defaul
 ANSWER_SECTIONS: Mapping[str, Any] = {"coordination": {"*": {}}, "nodes": {"*": {}}, "checks": {}, "groups": {"*": _GROUP}}
 """The sections of the answers that this module extends, and that must therefore be mappings. The rest is validated with the file."""
 SYNC_EXPLANATION = (
-    "sync, so that a failover loses no committed row. Each commit waits for a standby, which adds one network round trip. "
-    "With `async`, commits do not wait, and a failover can lose the most recent ones"
+    "sync, so that a failover loses no committed row. From now on, each commit waits for a standby, which adds one network round trip. "
+    "With `durability: async`, commits do not wait, and a failover can lose the most recent ones"
 )
+NOSYNC_EXPLANATION = "async, because `nosync` leaves no synchronous standby. A failover can lose the most recent commits"
 ADD_MEMBERS_HINT = "add the others with --member NAME=ADDRESS, --from or --answers"
 
 
@@ -147,7 +149,7 @@ def _add_server(draft: Draft, server: detect_postgres.RunningPostgres) -> None:
             continue
         for member in members:
             member.update({key: value for key, value in paths.items() if key not in member})
-        if members and group.get("durability") != "sync":
+        if members and "durability" not in group:
             draft.merge(replication, "the running Postgres")
 
 
@@ -164,12 +166,10 @@ def complete(draft: Draft, options: InitOptions, secrets_dir: Path, previous: Ma
             group["follows_leader"] = [*as_list(group, "follows_leader"), {"vip": {"address": options.vip}}]
     _add_client(draft, options.client)
     answers = {} if options.answers is None else read_answers(options.answers)
-    answered = {name for name, group in subsections(answers.copy(), "groups").items() if "durability" in group}
     coordinator.choose(draft, options.coordinator, subsections(answers.copy(), "coordination"), _section_of(previous, "coordination"))
     _apply_answers(draft, answers)
     coordinator.complete_etcd(draft, options.coordinator, secrets_dir)
     if not options.sources:
-        _choose_durability(draft, {*_asynchronous_groups(previous), *answered})
         _admit_nodes(draft)  # an imported group's standbys need their rules before their agents start
     for name, group in draft.groups().items():
         if "engine" not in group or not group.get("members"):
@@ -181,6 +181,8 @@ def complete(draft: Draft, options: InitOptions, secrets_dir: Path, previous: Ma
         if len(members) == 1:
             effect = "clients cannot follow a failover" if group["engine"] == "sentinel" else "failover is not possible"
             draft.remarks.append((name, Remark("members", f"{next(iter(members))} is the only member, so {effect}; {ADD_MEMBERS_HINT}")))
+        if group["engine"] == "postgres" and "durability" not in group:
+            draft.remarks.append((name, _durability_remark(members)))
         if name in imported:
             _review_imported_group(draft, name, group)
     neighbours.add_redis_directories(draft, options.node)
@@ -202,16 +204,15 @@ def _section_of(previous: Mapping[str, Tree] | None, name: str) -> Mapping[str, 
     return section if isinstance(section, dict) else {}
 
 
-def _asynchronous_groups(previous: Mapping[str, Tree] | None) -> set[str]:
-    groups = _section_of(previous, "groups")
-    return {name for name, group in groups.items() if isinstance(group, dict) and group.get("durability") != "sync"}
-
-
-def _choose_durability(draft: Draft, decided: Collection[str]) -> None:
-    for name, group in draft.groups().items():
-        if group.get("engine") == "postgres" and name not in decided and group.get("durability") != "sync":
-            group["durability"] = "sync"
-            draft.remarks.append((name, Remark("durability", SYNC_EXPLANATION)))
+def _durability_remark(members: Mapping[str, Keys]) -> Remark:
+    """Explain the default that a group without `durability` gets. An invalid value of a member's key is reported with the file."""
+    candidacies = (
+        Candidacy(int(keys.get("priority") not in (0, "0")), *(keys.get(key) in (True, "true") for key in ("nofailover", "nosync")))
+        for keys in members.values()
+    )
+    if rules_out_sync(candidacies):
+        return Remark("durability", NOSYNC_EXPLANATION, is_warning=True)
+    return Remark("durability", SYNC_EXPLANATION)
 
 
 def _admit_nodes(draft: Draft) -> None:
@@ -278,7 +279,7 @@ def _apply_answers(draft: Draft, answers: Keys) -> None:
 
 
 def _review_imported_group(draft: Draft, name: str, group: Keys) -> None:
-    """Report the settings of an imported group that the imported files leave open, such as addresses, durability and priorities.
+    """Report the settings of an imported group that the imported files leave open, such as addresses and priorities.
 
     Also remove the replication slots of the group's own members from `keep_slots`.
     """
@@ -289,9 +290,6 @@ def _review_imported_group(draft: Draft, name: str, group: Keys) -> None:
             draft.problems[f"the address of {member} is {sentence}"] = None
         else:  # the default is usable on a single host
             draft.remarks.append((name, Remark(f"address of {member}", sentence, is_warning=True)))
-    if group["engine"] == "postgres" and "durability" not in group:
-        sentence = "async, because the sources do not say; if synchronous_standby_names is set in Postgres, set `durability: sync`"
-        draft.remarks.append((name, Remark("durability", sentence, is_warning=True)))
     if group["engine"] == "service" and (unknown := [member for member, keys in members.items() if "priority" not in keys]):
         draft.remarks.append((name, Remark(f"priority of {', '.join(unknown)}", "assumed to be 100; pass each host's file with --from")))
     section = group.get("postgres")

@@ -105,14 +105,12 @@ def server_paths(server: RunningPostgres) -> Keys:
 
 
 def read_replication(server: RunningPostgres, group: str) -> ImportResult:
-    """Import the group's durability from whether the server replicates synchronously. Raises ServerUnavailable."""
+    """Import `durability: sync` if the server replicates synchronously. Raises ServerUnavailable."""
     with session(server) as connection:
-        ((names, is_standby),) = connection.execute("SELECT current_setting('synchronous_standby_names'), pg_is_in_recovery()").fetchall()
+        ((names,),) = connection.execute("SHOW synchronous_standby_names").fetchall()
     reading = ImportResult()
     if names:
         put_synchronous(reading, group, "synchronous_standby_names")
-    elif not is_standby:  # the primary may have a different setting
-        reading.put(("groups", group, "durability"), "async")
     return reading
 
 

@@ -147,9 +147,6 @@ class Draft:
                 self._origins.setdefault(key_path, source)
             elif key in UNION_KEYS:
                 merged[key] = [*dict.fromkeys(map(str, (*as_list(base, key), *as_list(other, key))))]
-            elif key == "durability":
-                merged[key] = "sync"
-                self.remarks.append((path[-1], Remark(key, "sync, because one of the sources replicates synchronously")))
             elif key == "follows_leader":
                 merged[key] = self._common_routing(as_list(base, key), as_list(other, key), key_path, source)
             else:

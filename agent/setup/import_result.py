@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import TypeAlias
 
 from agent.configuration.address import is_ip_address
-from agent.configuration.model import Group, Quorum
+from agent.configuration.model import Lease
 from agent.configuration.references.cross_validation import MIN_TTL_S
 from agent.setup.placeholders import REFERENCE, is_password_placeholder, resolve_placeholders
 from agent.setup.settings import Settings
@@ -132,16 +132,19 @@ class ImportResult:
     def put_lease(self, group: str, setting: str, ttl_s: float, renew_s: float) -> None:
         """Set the group's lease ttl and renew interval to the values closest to `ttl_s` and `renew_s` that quorate accepts.
 
+        A time above the default is not imported, because it lengthens every outage, and the period whose writes `async` can lose.
         `setting` is the name of the imported setting, for use in messages.
         """
         if ttl_s <= 0:
             raise ConfigurationError((f"{setting}: expected a time greater than 0",))
+        if ttl_s > (default_s := Lease().ttl):
+            times = f"after about {format_duration(default_s)} instead of {format_duration(ttl_s)}"
+            self.remark(setting, f"not imported; with the default lease.ttl, a dead leader is replaced {times}")
+            return
         ttl = max(ttl_s, MIN_TTL_S)
-        renew = min(renew_s if 0 < 2 * renew_s < ttl else round(ttl / 3, 1), Quorum().patience)
+        renew = renew_s if 0 < 2 * renew_s < ttl else round(ttl / 3, 1)
         self.put(("groups", group, "lease", "ttl"), format_duration(ttl))
         self.put(("groups", group, "lease", "renew"), format_duration(renew))
-        if ttl > Group.model_fields["cooldown"].default:
-            self.put(("groups", group, "cooldown"), format_duration(ttl))
         if (ttl, renew) != (ttl_s, renew_s):
             self.remark(
                 setting, f"adjusted to quorate's limits; lease.ttl is {format_duration(ttl)} and lease.renew {format_duration(renew)}"

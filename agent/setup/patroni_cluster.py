@@ -117,9 +117,8 @@ def read_postgresql(settings: Settings, reading: ImportResult, group: str) -> No
             put_synchronous(reading, group, settings.prefix + path)
     for name in ("use_pg_rewind", "remove_data_directory_on_rewind_failure", "remove_data_directory_on_diverged_timelines"):
         if settings.flag(f"postgresql.{name}") is False:
-            reading.warn(
-                f"{settings.prefix}postgresql.{name}", "a diverged member is rewound or reinitialised unless `on_diverged` is hold"
-            )
+            sentence = "a diverged member is rewound or reinitialised, unless it may have acknowledged writes or `on_diverged` is hold"
+            reading.warn(f"{settings.prefix}postgresql.{name}", sentence)
     if settings.flag("postgresql.use_slots") is False:
         reading.remark(f"{settings.prefix}postgresql.use_slots", "quorate always creates a slot for each standby")
 
@@ -159,7 +158,6 @@ def _read_durability(settings: Settings, reading: ImportResult, group: str) -> N
     count = settings.number("synchronous_node_count", 1)
     is_strict = settings.flag("synchronous_mode_strict")
     if not is_quorum and not settings.flag("synchronous_mode"):
-        reading.put(("groups", group, "durability"), "async")
         return
     reading.put(("groups", group, "durability"), "sync")
     if is_strict:

@@ -25,10 +25,12 @@ from agent.toolkit.instant import has_passed
 DESCRIPTIONS: Mapping[str, str] = {
     "single-writer": "two hosts never accept client writes at the same time",
     "no-acknowledged-loss": "in sync, a promoted member has every write that was acknowledged or was read on a primary; "
-    "in async, it lacks at most max_lag and one lease period, and no write older than that period and three times the ttl; "
+    "in async, or if commits do not wait, it lacks at most max_lag and one lease period, "
+    "and no write older than that period and three times the ttl; "
     "strict mode acknowledges no commit without a standby; "
     "a primary that restarts empty never wipes the other members",
-    "no-silent-loss": "an override gives up only the writes that its plan showed, and a member that has them keeps them until reinit",
+    "no-silent-loss": "an override gives up only the writes that its plan showed; "
+    "a member keeps those until reinit, and by default also the acknowledged writes that a failover of Postgres has lost",
     "true-loss-bound": "every write that an override gives up lies in the period that its plan stated",
     "one-history": "a standby streams only from a history that continues its own",
     "single-vip": "the VIP is assigned only if no reachable host answers for it, and expires with the lease, rounded up",

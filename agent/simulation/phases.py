@@ -46,9 +46,9 @@ def run(world: World, *, heals: bool = True) -> RunResult:
             return _result(world, None, None)
         faults.heal(world)
         healed_at_s = world.now_s
-        if not world.needs_operator and not world.invariants.has_overrides:  # an order that was submitted earlier may still be carried out
-            world.run_until(healed_at_s + HEALED_WITHIN_S, lambda: world.is_healthy() or world.invariants.has_overrides)
-        if not world.needs_operator and world.invariants.has_overrides:
+        if not world.needs_operator and not _may_hold_members(world):  # an order that was submitted earlier may still be carried out
+            world.run_until(healed_at_s + HEALED_WITHIN_S, lambda: world.is_healthy() or _may_hold_members(world))
+        if not world.needs_operator and _may_hold_members(world):
             _wait_until_healthy(world, (OrderKind.REINIT,))
         if not world.is_healthy() and (world.needs_operator or check_needs_operator(world)):
             _wait_until_healthy(world, tuple(OrderKind))
@@ -62,6 +62,11 @@ def run(world: World, *, heals: bool = True) -> RunResult:
     except InvariantViolation as violation:
         return _result(world, violation, None)
     return _result(world, None, healed_s)
+
+
+def _may_hold_members(world: World) -> bool:
+    """Return whether a member may rightly wait for `reinit`. After failovers that can lose no acknowledged write, none may."""
+    return world.invariants.has_overrides or (world.plan.holds_lost_writes and not world.plan.protects_commits)
 
 
 def _wait_until_healthy(world: World, allowed: tuple[OrderKind, ...]) -> None:

@@ -102,6 +102,18 @@ class Plan:
     """How many timelines of a member's history its heartbeat carries."""
     idle_periods: tuple[tuple[float, float], ...] = ()
     """The start and end of each period in which the clients write nothing."""
+    commits_locally: bool = False
+    """Whether Postgres has synchronous_commit = local, so that its commits wait for no standby even in `sync`."""
+
+    @property
+    def protects_commits(self) -> bool:
+        """Whether no automatic failover may lose an acknowledged write."""
+        return self.spec.durability is Durability.SYNC and not self.commits_locally
+
+    @property
+    def holds_lost_writes(self) -> bool:
+        """Whether a member must keep the acknowledged writes that an automatic failover has lost."""
+        return self.spec.engine == "postgres" and self.spec.holds_lost_writes
 
     @property
     def has_slow_shutdowns(self) -> bool:
@@ -123,6 +135,8 @@ RARE_SHARE = 0.15
 STRICT_SHARE = 0.3
 ETCD_SHARE = 0.3
 IDLE_SHARE = 0.3
+LOCAL_COMMITS_SHARE = 0.1
+REJOIN_SHARE = 0.3
 PUBLISHED_BRANCHES_CHOICES = (1, 2, MAX_BRANCHES, MAX_BRANCHES)
 MAX_LAG_CHOICES = (10, 10, 40, 10**9)
 """In writes. Ten are written each second."""
@@ -154,6 +168,7 @@ def base_spec() -> GroupSpec:
         cooldown_s=60.0,
         required_fences=frozenset({FenceLayer.SEAL, FenceLayer.WATCHDOG}),
         failsafe=True,
+        holds_lost_writes=True,
     )
 
 
@@ -188,10 +203,18 @@ def with_short_histories(plan: Plan) -> Plan:
     return replace(plan, published_branches=rng.choice(PUBLISHED_BRANCHES_CHOICES)) if plan.spec.engine == "postgres" else plan
 
 
+def with_lost_writes(plan: Plan) -> Plan:
+    """Return a plan whose Postgres may commit locally in `sync`, and whose group may have `on_diverged: rejoin`."""
+    rng = Random(f"lost writes {plan.seed}")  # noqa: S311 - a simulation is seeded, not secret
+    commits_locally = plan.protects_commits and rng.random() < LOCAL_COMMITS_SHARE
+    spec = replace(plan.spec, holds_lost_writes=rng.random() >= REJOIN_SHARE)
+    return replace(plan, spec=spec, commits_locally=commits_locally) if plan.spec.engine == "postgres" else plan
+
+
 def with_idle_periods(plan: Plan) -> Plan:
-    """Return a plan whose clients may stop writing for a while. That matters only in `async`, where a loss is limited in time."""
+    """Return a plan whose clients may stop writing for a while. That matters only where a loss is limited in time."""
     rng = Random(f"idle {plan.seed}")  # noqa: S311 - a simulation is seeded, not secret
-    if plan.spec.durability is Durability.SYNC or rng.random() >= IDLE_SHARE:
+    if plan.protects_commits or rng.random() >= IDLE_SHARE:
         return plan
     starts_s = sorted(rng.uniform(WARM_UP_S, plan.faults_s) for _ in range(2))
     return replace(plan, idle_periods=tuple((start_s, start_s + rng.uniform(5.0, 30.0)) for start_s in starts_s))

@@ -78,6 +78,8 @@ class Database:
     """The server whose later timeline an ordinary start would find in the WAL archive, and follow."""
     is_delayed: bool = False
     """Whether it has a recovery_min_apply_delay."""
+    is_starved: bool = False
+    """Whether its link is so slow that it replies to its upstream, but receives no write."""
     is_full: bool = False
     """Whether its disk is full."""
     stalled_since_s: float | None = None

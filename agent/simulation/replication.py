@@ -75,7 +75,7 @@ class Replication:
         database.receiving = True
         if not database.is_prefix_of(source):
             self.cluster.fail("one-history", f"{name} receives from {source_name}, whose history has diverged")
-        if self.cluster.rng.random() < self.cluster.plan.stream_share and database.can_write_wal:
+        if self.cluster.rng.random() < self.cluster.plan.stream_share and database.can_write_wal and not database.is_starved:
             database.receive_from(source)
         sender = source.senders.get(name)
         if sender is not None and network.can_send(name, source_name) and database.stalled_since_s is None:
@@ -106,7 +106,7 @@ class Replication:
         if database.is_unread:
             database.is_unread = False
             writes.on_read(database, database.log[: database.acknowledged_lsn])
-        safe_lsn = database.acknowledgeable_lsn()
+        safe_lsn = database.lsn if self.cluster.plan.commits_locally else database.acknowledgeable_lsn()
         if safe_lsn > database.acknowledged_lsn:
             writes.on_acknowledged(database, database.log[database.acknowledged_lsn : safe_lsn])
             database.acknowledged_lsn = safe_lsn

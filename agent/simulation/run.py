@@ -22,7 +22,7 @@ from agent.simulation import plan as plans
 from agent.simulation.disasters import with_disaster
 from agent.simulation.engines import EngineName, with_engine
 from agent.simulation.phases import RunResult
-from agent.simulation.plan import CoordinatorName, Plan, with_coordinator, with_idle_periods, with_short_histories
+from agent.simulation.plan import CoordinatorName, Plan, with_coordinator, with_idle_periods, with_lost_writes, with_short_histories
 from agent.simulation.preconditions import with_failed_preconditions
 from agent.simulation.site_faults import with_sites
 from agent.simulation.world import World
@@ -75,7 +75,7 @@ def draw(
     `drift` is the largest error of a clock's rate, as a fraction. Without `coordinator`, the seed chooses one.
     """
     plan = with_failed_preconditions(with_sites(with_disaster(plans.draw(seed, faults.KINDS, drift))))
-    return with_coordinator(with_idle_periods(with_short_histories(with_engine(plan, engine))), coordinator)
+    return with_coordinator(with_idle_periods(with_lost_writes(with_short_histories(with_engine(plan, engine)))), coordinator)
 
 
 def run_world(world: World, *, heals: bool = True) -> RunResult:

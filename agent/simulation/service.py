@@ -104,6 +104,7 @@ class SimulatedService:
             sync_names=database.sync_names if is_responding else (),
             is_delayed=database.is_delayed and state is ServiceState.STANDBY,
             sync_effective_lsn=database.effective_lsn,
+            has_unprotected_commits=self._cluster.plan.commits_locally,
             impersonated=database.impersonated if state is ServiceState.PRIMARY else (),
             replicas=tuple(database.replicas()) if is_responding else (),
             unhealthy_reason=disk_problem or outdated_reason,

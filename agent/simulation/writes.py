@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from agent.coordination.heartbeat import decode_heartbeat
 from agent.decision.election.quorum import FRESH_PERIODS
-from agent.decision.group import Durability
 from agent.decision.lease import LeaseRecord
 from agent.decision.lease_record import MIN_CLOCK_RATE
 from agent.decision.view import ServiceState
@@ -28,7 +27,7 @@ class Writes:
         self.acknowledged: set[int] = set()
         """Every write that was acknowledged to a client or, in `sync`, that a client has read on a primary."""
         self.given_up: set[int] = set()
-        """The acknowledged writes that operators have given up."""
+        """The acknowledged writes that the group has lost, and that a member must keep until `reinit`."""
         self.tolerates_any_loss = False
         """Whether any loss is accepted, because two sites were recovered at once and either history may win."""
         self.wrongly_assumed_down: Host | None = None
@@ -67,7 +66,7 @@ class Writes:
 
     def on_read(self, database: Database, writes: list[int]) -> None:
         """Record that clients have read these writes on a primary."""
-        if self._cluster.plan.spec.durability is Durability.SYNC:
+        if self._cluster.plan.protects_commits:
             self._rely_on(database, writes)
 
     def on_acknowledged(self, database: Database, writes: list[int]) -> None:
@@ -91,7 +90,13 @@ class Writes:
         A paused lease does not expire, so nothing limits how many of them an isolated primary accepts.
         """
         record = self._cluster.lease()
-        if record is None or not record.paused or record.holder != host.name or record.sync_set is not None or record.wrote_to is None:
+        if (
+            record is None
+            or not record.paused
+            or record.holder != host.name
+            or self._cluster.plan.protects_commits
+            or record.wrote_to is None
+        ):
             return
         copies = (member.database.log for member in self._cluster.members if member is not host)
         self.acknowledged -= set(host.database.log[record.wrote_to.lsn :]).difference(*copies)
@@ -124,8 +129,9 @@ class Writes:
         spec = self._cluster.plan.spec
         missing = self.acknowledged.difference(host.database.log)
         allowed_count = 0
-        if spec.durability is not Durability.SYNC:
+        if not self._cluster.plan.protects_commits:
             self.acknowledged -= missing
+            self.given_up |= missing if self._cluster.plan.holds_lost_writes else set()
             allowed_count = spec.max_lag_bytes + self.max_unreported
         recoverable = missing
         if host.database.may_lose_data_on_restart:
@@ -166,7 +172,10 @@ class Writes:
         if database.has_diverged_from(record.promotions):
             return False
         required_lsn = 0 if record.acknowledged is None else record.acknowledged.lsn
+        plan = self._cluster.plan
+        is_within_limits = database.lsn >= max(required_lsn - plan.spec.max_lag_bytes, record.required.lsn if record.required else 0)
         if record.sync_set is None:
-            return database.lsn >= max(required_lsn - self._cluster.plan.spec.max_lag_bytes, record.required.lsn if record.required else 0)
+            return is_within_limits
         is_listed = database.host.name in (record.holder, *record.sync_set, *record.had_all)
-        return is_listed and database.lsn >= required_lsn and self.acknowledged <= set(database.log)
+        is_complete = is_within_limits if plan.commits_locally else self.acknowledged <= set(database.log)
+        return is_listed and database.lsn >= required_lsn and is_complete

@@ -111,7 +111,7 @@ def generate(duration_s: float, seed: int) -> Scenario:
         "backups": True,
         "before": [{"host": host, "shell": SERVE_TLS + DECLARE_PATHS} for host in MEMBERS],
         "start": {"leader": "h1"},
-        "group": {"durability": "sync", "follows_leader": {"vip": f"{VIP}/24", "dns": "bind"}, "client": CLIENT},
+        "group": {"follows_leader": {"vip": f"{VIP}/24", "dns": "bind"}, "client": CLIENT},
         "steps": steps,
         "until": "whole",
         "downtime_differs": {"shorter": "A stall of up to 3 s can end before a probe or a commit counts as blocked."},

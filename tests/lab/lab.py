@@ -374,13 +374,13 @@ class Lab:
         self._wait(is_leader, WAIT_LIMIT_S, f"{name} leads the coordinator", pause_s=0.3)
 
     def is_healthy(self) -> bool:
-        """Return whether the lease is held, all other members stream from one primary and, in sync mode, the sync set is not empty."""
+        """Return whether the lease is held, all other members stream from one primary and, in sync mode, one in its site is synchronous."""
         holder = self.observer.holder
         if holder is None or holder.state != "held" or not self.all_streaming():
             return False
         scenario = self.scenario
-        needs_sync_standby = scenario.engine == "postgres" and scenario.group.get("durability") == "sync" and len(scenario.members) > 1
-        return bool(self.observer.sync_set) or not needs_sync_standby
+        has_standby = any(name != holder.name and name in scenario.coordinator_cluster_of(holder.name) for name in scenario.members)
+        return self.observer.sync_set != () or scenario.engine != "postgres" or not has_standby
 
     def has_recovered(self, since_ns: int) -> bool:
         """Return whether the group is healthy and has acknowledged a write that was sent after `since_ns`."""

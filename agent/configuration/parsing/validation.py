@@ -71,7 +71,8 @@ def validate(model: type[ModelT], values: Mapping[str, Tree], section: Section) 
         try:
             valid = model.model_validate_json(json.dumps(tree), strict=True)
         except ValidationError as error:
-            details = error.errors(include_url=False, include_input=False)
+            found = error.errors(include_url=False, include_input=False)
+            details = [detail for detail in found if detail["type"] != "default_factory_not_called"]  # it only follows another error
             if _coerce_all(tree, details, originals):
                 continue
             if problems is None:

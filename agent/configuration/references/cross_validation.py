@@ -285,7 +285,7 @@ def _instance_problems(configuration: Configuration, document: Document, path: P
         yield Problem((*group_path, "postgres", "logical_slots"), sentence, ((*group_path, "durability"),))
     if not instance.has_data and group.durability is not Durability.ASYNC:
         yield Problem((*group_path, "durability"), f"engine {group.engine} does not replicate data; remove this key")
-    if not instance.has_data and group.on_diverged != "rejoin":
+    if not instance.has_data and group.on_diverged == "hold":
         yield Problem((*group_path, "on_diverged"), f"engine {group.engine} does not replicate data; remove this key")
 
 

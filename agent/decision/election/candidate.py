@@ -146,9 +146,9 @@ def pending_reload_objection(member: MemberView, eligible: list[MemberView], bes
     """Return an objection to `member` if the election should wait until a raised max_lag has been reloaded, or else None.
 
     That is the case if this member, or a member with more WAL, is excluded only by a lower max_lag in its own configuration. It applies
-    only in `async` mode. Without this check, raising max_lag during an outage would elect the first host to reload.
+    only where max_lag does. Without this check, raising max_lag during an outage would elect the first host to reload.
     """
-    for other in eligible if record.sync_set is None else ():
+    for other in () if record.protects_commits else eligible:
         exceeds_its_max_lag = other.max_lag_bytes is not None and best_lsn - _position(other).lsn > other.max_lag_bytes
         if exceeds_its_max_lag and (other is member or _position(other) > _position(member)):
             return Objection(
@@ -410,12 +410,12 @@ def _data_loss_objection(member: MemberView, record: LeaseRecord) -> Objection |
 
 
 def _lag_objection(lsn: int, best_lsn: int, group: GroupSpec, record: LeaseRecord) -> Objection | None:
-    """Return an objection if, in `async`, promoting a member at `lsn` could lose more than max_lag.
+    """Return an objection if commits did not wait for a standby, and promoting a member at `lsn` could lose more than max_lag.
 
     A member on an ancestor timeline is compared by its LSN in the same way.
     """
     lag_bytes = best_lsn - lsn
-    if record.sync_set is not None or lag_bytes <= group.max_lag_bytes:
+    if record.protects_commits or lag_bytes <= group.max_lag_bytes:
         return None
     return Objection(ObjectionKind.LAG, f"replication lag of {size_text(lag_bytes)} exceeds max_lag of {size_text(group.max_lag_bytes)}")
 
@@ -431,13 +431,13 @@ def age_objection(member: MemberView, lsn: int, required_lsn: int, record: Lease
 def required_position(
     group: GroupSpec, record: LeaseRecord, members: Mapping[str, MemberView], engine: Engine, now: Instant
 ) -> Position | None:
-    """Return the position that a candidate must have reached in `async` (see required.py), or None if there is none.
+    """Return the position that a candidate must have reached (see required.py), or None if there is none.
 
     The voters may have learned a later one in failsafe mode than the record has.
     """
     reported = (record.required, *(member.leader_required for member in members.values() if is_fresh(member, group.renew_s, now)))
     position = max((position for position in reported if position is not None), default=None)
-    if position is None or record.sync_set is not None:
+    if position is None or record.protects_commits:
         return None
     return position if engine.survives_a_crash else within_existing_data(position, group, record, members, engine, now)
 

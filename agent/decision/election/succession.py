@@ -216,13 +216,13 @@ def _is_down_for_its_site(ctx: Context) -> bool:
 
 
 def switchover_may_lose_writes(ctx: Context) -> bool:
-    """Return whether this member may lack commits of a primary that stepped down in `async`, and that can still take the lease back.
+    """Return whether this member may lack unprotected commits of a primary that stepped down, and that can still take the lease back.
 
     After a forced stop, the end of that primary's WAL is known only once it has replayed all of it.
     """
     record = ctx.record
     assert record is not None
-    if record.sync_set is not None or record.holder == ctx.view.node or not has_durable_data(ctx.engine):
+    if record.protects_commits or record.holder == ctx.view.node or not has_durable_data(ctx.engine):
         return False
     former = ctx.view.members.get(record.holder)
     if former is None or former.is_shutting_down or not is_fresh(former, ctx.group.renew_s, ctx.now):

@@ -19,8 +19,7 @@ def at_takeover(ctx: Context) -> int | None:
     """Return `lost_bytes` for the record with which this node takes the lease."""
     record = ctx.record
     assert record is not None
-    is_synchronous = record.sync_set is not None and ctx.view.node in (record.holder, *record.sync_set)
-    if not ctx.engine.has_data or (is_synchronous and not record.has_unprotected_commits):
+    if not ctx.engine.has_data or (record.protects_commits and ctx.view.node in (record.holder, *(record.sync_set or ()))):
         return 0
     if record.state is LeaseState.VACATED and (record.heir, record.lost_bytes) == (ctx.view.node, 0):
         return 0
@@ -43,5 +42,5 @@ def describe(ctx: Context, intent: Intent) -> str:
     if record.lost_bytes:
         return f"at least {size_text(record.lost_bytes)} of the former primary's last writes were lost"
     # The record describes only the last takeover.
-    has_skipped_takeover = record.epoch > intent.epoch + 1 and record.sync_set is None and ctx.engine.has_data
+    has_skipped_takeover = record.epoch > intent.epoch + 1 and not record.protects_commits and ctx.engine.has_data
     return "the former primary's last writes may have been lost" if record.lost_bytes is None or has_skipped_takeover else ""

@@ -264,7 +264,8 @@ def _for_a_member(ctx: Context) -> tuple[str, OrderRequest] | None:
             continue
         if member.diverged is not None:
             rewind = member.diverged.may_rewind and ctx.engine.survives_a_crash
-            when_to_run = f"Save what you need from {name}, which is read-only, then rebuild it"
+            tool = "pg_dump" if ctx.engine.survives_a_crash else "redis-cli --rdb"
+            when_to_run = f"{name} is read-only at its own address. Save the writes that you need from it, as with {tool}, then rejoin it"
             if member.state is not ServiceState.STANDBY:
                 when_to_run = f"Copy the data directory of {name} if you may need it, then rebuild the member"
             return when_to_run, OrderRequest(OrderKind.REINIT, name, rewind=rewind)

@@ -65,8 +65,8 @@ def _bytes_behind(target: MemberView, position: Position) -> int:
 def estimate_loss(ctx: Context, target: MemberView, wall_s: float, *, restored: bool = False) -> DataLoss:
     """Return what promoting the target may lose. Each message begins with the target's name."""
     record = ctx.record
-    is_trusted = not order_checks.is_untrusted(ctx)
-    if is_trusted and not restored and record is not None and target.name in (record.sync_set or ()) and not missing_bytes(target, record):
+    is_protected = record is not None and record.protects_commits and not restored and not order_checks.is_untrusted(ctx)
+    if is_protected and record is not None and target.name in (record.sync_set or ()) and not missing_bytes(target, record):
         return DataLoss(f"{target.name} may lack only writes that were acknowledged without it, because it is the synchronous standby")
     if record is not None and target.system_identifier != record.system_identifier and target.position is not None:
         return DataLoss(f"{target.name} has another system identifier, so its data cannot be compared. Whatever it lacks is lost")
@@ -182,6 +182,6 @@ def _has_the_last_writes(ctx: Context, member: MemberView) -> bool:
         return False
     if was_last_primary(ctx, member) and member.epoch_state is not None and member.epoch_state.wrote_to is not None:
         return not bytes_behind_record(ctx, member)
-    if record is None or record.sync_set is None or record.has_unprotected_commits or order_checks.is_untrusted(ctx):
+    if record is None or not record.protects_commits or order_checks.is_untrusted(ctx):
         return False
-    return member.name in (record.holder, *record.sync_set) and not missing_bytes(member, record)
+    return member.name in (record.holder, *(record.sync_set or ())) and not missing_bytes(member, record)

@@ -123,7 +123,7 @@ def data_loss(view: View, record: LeaseRecord, candidates: Container[str], engin
     cause = engine.divergence(local_member, record)
     if not cause and missing_wal_bytes > (0 if is_sync else view.group.max_lag_bytes):
         cause = missing_wal_text(missing_wal_bytes)
-    if not cause and not is_sync and lacks_required(local_member, record):
+    if not cause and not record.protects_commits and lacks_required(local_member, record):
         cause = f"it {required.objection_text(record)}"
     if not cause and standbys_ahead:
         cause = f"{standbys_ahead[0]} has newer WAL"

@@ -1,13 +1,14 @@
-"""Keeps a member read-only, instead of rewinding it, when an operator's override may have left it with the only copy of some writes. Pure.
+"""Keeps a member read-only, instead of rewinding it, when it may have the only copy of acknowledged writes. Pure.
 
-The lease record lists the latest overrides (forced failovers and recoveries). A member has *passed* one when it has followed or led since.
-Until then it starts without an upstream or a WAL archive, and it is *held* (kept read-only) if it has anything that the leader lacks. Only
-`reinit` ends that.
+That is so after an override (a forced failover or a recovery), and after a takeover that the lease record does not prove to be lossless.
+A member has *passed* such a change when it has followed or led since. Until then it starts without an upstream or a WAL archive, and it is
+*held* (kept read-only) if it has anything that the leader lacks. Only `reinit` ends that.
 """
 
 from __future__ import annotations
 
 from agent.decision.command import StartService
+from agent.decision.engine_contract import Engine, has_durable_data
 from agent.decision.lease import LeaseRecord, LeaseState, Override, Position
 from agent.decision.operator.order import Divergence
 from agent.decision.view import Branch, MemberView, ServiceState, ServiceView, View
@@ -80,14 +81,39 @@ def _has_passed(view: View, override: Override) -> bool:
     return override.node == view.node or (not is_older and not 0 < view.joined_epoch < override.epoch)
 
 
-def reason_to_hold(view: View, record: LeaseRecord) -> Divergence | None:
+def lossless_since(record: LeaseRecord) -> int:
+    """Return the oldest timeline of which the group is known to have every acknowledged write.
+
+    A record without that field is from a takeover that may have lost writes or from a bootstrap, and vouches only for its own timeline.
+    If 0.6.0 wrote it, `lost_bytes` tells whether the takeover was lossless.
+    """
+    if record.lossless_since is not None:
+        return record.lossless_since
+    if record.lost_bytes == 0 and record.state is LeaseState.HELD:
+        return 0
+    return min((promotion.timeline for promotion in record.promotions if promotion.epoch == record.epoch), default=0)
+
+
+def predates_a_loss(view: View, record: LeaseRecord, engine: Engine) -> bool:
+    """Return whether the local data is from before a takeover that may have lost writes, and is held if it has any.
+
+    A service whose data may not survive a restart is not held. It sets its files aside when it rejoins.
+    """
+    position = view.service.position
+    if not view.group.holds_lost_writes or not has_durable_data(engine) or position is None:
+        return False
+    return record.holder != view.node and position.timeline < lossless_since(record)
+
+
+def reason_to_hold(view: View, record: LeaseRecord, engine: Engine) -> Divergence | None:
     """Return why the local service must not follow the leader, be rewound or be elected, or None if it may.
 
     A rewind would destroy the only copy of writes that clients saw acknowledged.
     """
     service = view.service
     overrides = pending_overrides(view, record)
-    if not (overrides or view.group.holds_diverged) or not service.initialised or service.position == EMPTY_POSITION:
+    may_have_only_copy = bool(overrides) or predates_a_loss(view, record, engine)
+    if not (may_have_only_copy or view.group.holds_diverged) or not service.initialised or service.position == EMPTY_POSITION:
         return None
     leader = view.members.get(record.holder) if record.state is LeaseState.HELD and record.holder != view.node else None
     if leader is not None and leader.state is not ServiceState.PRIMARY:
@@ -100,10 +126,10 @@ def reason_to_hold(view: View, record: LeaseRecord) -> Divergence | None:
         return Divergence(f"its timeline {service.position.timeline} was created without the group's knowledge", may_rewind=False)
     if leader is None:
         return None
-    if service.state is ServiceState.DOWN and overrides and keeps_failing_to_start(view):
+    if service.state is ServiceState.DOWN and may_have_only_copy and keeps_failing_to_start(view):
         return Divergence("it does not start, so its data cannot be compared with the leader's")
     last_start = view.outcomes.get(StartService.stored_as)
-    if service.state is ServiceState.STARTING and overrides and last_start is not None and not last_start.ok:
+    if service.state is ServiceState.STARTING and may_have_only_copy and last_start is not None and not last_start.ok:
         return Divergence("it does not finish recovery alone, so its data cannot be compared with the leader's", may_rewind=False)
     return _compare_with_leader(view, leader)
 

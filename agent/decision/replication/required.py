@@ -1,5 +1,7 @@
 """Limits in time what a failover can lose in `async`, because `max_lag` alone can be hours of a quiet database. Pure.
 
+The same applies in `sync` while commits do not wait for the standby, as with synchronous_commit = local.
+
 The leader dates its primary's commits by its own clocks. The *required position* includes every commit that may be older than MAX_AGE_TTLS
 times the ttl. It travels with the primary's position, in renewals and failsafe requests, and a member behind it is not eligible. Only an
 LSN leaves the host, so no clocks are compared. Nothing grows older while there is no primary.
@@ -55,7 +57,7 @@ def observe(ages: CommitAges | None, view: View, engine: Engine, now: Instant) -
     if view.held_lease is None or service.state is not ServiceState.PRIMARY or position is None or polled_at is None:
         return ages
     record = view.held_lease.record
-    if record.sync_set is not None or not engine.has_data:
+    if record.protects_commits or not engine.has_data:
         return None
     committed = position if service.committed_lsn is None else replace(position, lsn=service.committed_lsn)
     if ages is None or (ages.epoch, ages.required.timeline) != (record.epoch, position.timeline):

@@ -39,7 +39,7 @@ HIGH_WATER_TIMEOUT_S = 0.2
 """The timeout for saving only the high-water mark. Each renewal waits for it before arming the watchdog, and a disk may hang."""
 NEWER_FIELDS = (
     *("joined_epoch", "recovered_epoch", "site", "move_epoch", "seen_timeline"),
-    *("acknowledged", "overrides", "has_unprotected_commits", "lost_bytes", "required"),
+    *("acknowledged", "overrides", "has_unprotected_commits", "lost_bytes", "required", "lossless_since"),
 )
 """The fields of a state and of its lease records that version 0.1 does not know."""
 
@@ -302,7 +302,8 @@ def _write_number(file: Path, number: int) -> None:
 def _encode(state: GroupState) -> bytes:
     """Encode the state file, omitting the fields that have their own files and the newer fields that are not in use."""
     records = tuple(
-        replace(record, acknowledged=None, has_unprotected_commits=False, lost_bytes=None, required=None) for record in state.kept_records
+        replace(record, acknowledged=None, has_unprotected_commits=False, lost_bytes=None, required=None, lossless_since=None)
+        for record in state.kept_records
     )
     fields: Any = to_json(replace(state, joined_epoch=0, seen_timeline=0, kept_records=records))
     for json_object in (fields, *fields["kept_records"]):

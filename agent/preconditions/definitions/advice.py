@@ -62,7 +62,7 @@ def third_voter(context: Context) -> Iterator[Observation]:
 
 @_in_file(
     consequence="a failover can lose commits that clients saw succeed",
-    remedy="Set `durability: sync`. Each commit then waits for one round trip to a standby",
+    remedy="Set `durability: sync`, and leave two members without `nosync`. Each commit then waits for one round trip to a standby",
     topic="async_durability",
 )
 def sync_durability(context: Context) -> Iterator[Observation]:

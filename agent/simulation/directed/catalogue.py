@@ -19,6 +19,7 @@ from agent.simulation.directed import (
     fences,
     handovers,
     lease,
+    lost_writes,
     old_commits,
     orders,
     pauses,
@@ -67,6 +68,7 @@ _MODULES = (
     strict,
     suspensions,
     old_commits,
+    lost_writes,
     stuck_shutdowns,
 )
 SCHEDULES = tuple(value for module in _MODULES for value in vars(module).values() if isinstance(value, DirectedSchedule))

@@ -25,6 +25,7 @@ from agent.simulation.mutants import (
     forced,
     handovers,
     lease,
+    lost_writes,
     old_commits,
     orders,
     pauses,
@@ -70,6 +71,7 @@ _MODULES = (
     strict,
     suspensions,
     old_commits,
+    lost_writes,
     stuck_shutdowns,
 )
 MUTANTS = tuple(value for module in _MODULES for value in vars(module).values() if isinstance(value, Mutant))

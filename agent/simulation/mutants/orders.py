@@ -8,6 +8,7 @@ from typing import Any
 
 from agent.decision.context import Context
 from agent.decision.election import candidate
+from agent.decision.engine_contract import Engine
 from agent.decision.lease import LeaseRecord
 from agent.decision.operator import order_advice, order_checks, order_plan, order_rules
 from agent.decision.operator.order import Divergence, OpenOrder, Order
@@ -53,8 +54,8 @@ def keep_order_valid_despite(cause: str) -> Patch:
 def ignore_divergence(cause: str) -> Patch:
     original = divergence.reason_to_hold
 
-    def reason_to_hold(view: View, record: LeaseRecord) -> Divergence | None:
-        reason = original(view, record)
+    def reason_to_hold(view: View, record: LeaseRecord, engine: Engine) -> Divergence | None:
+        reason = original(view, record, engine)
         return None if reason is None or cause in reason.sentence else reason
 
     return patch_everywhere(original, reason_to_hold)

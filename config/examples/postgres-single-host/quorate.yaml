@@ -42,7 +42,6 @@ groups:
         data_dir: /var/lib/postgresql/15/pg2
         config_file: /etc/postgresql/15/pg2/postgresql.conf
     witnesses: [observer1]
-    durability: sync
     postgres:
       bin_dir: /usr/lib/postgresql/15/bin
       socket_dir: /run/postgresql

@@ -19,7 +19,6 @@ groups:
     engine: postgres
     members: {e1: {priority: 100}, e2: {priority: 90}, w1: {priority: 80}, w2: {priority: 70}}
     witnesses: [witness]
-    durability: sync
     sites:
       sync_standby: other_site              # no write is lost with a region; each commit takes one round trip between the regions
       failover_delay: 1m

@@ -96,7 +96,7 @@ def test_no_library_waits_for_a_suspended_primary_that_was_replaced(kind, client
 
 
 def test_postgres_libraries_recover_and_lose_no_row() -> None:
-    with running_lab("postgres", {"durability": "sync", "vip": f"{VIP}/24"}) as lab:
+    with running_lab("postgres", {"vip": f"{VIP}/24"}) as lab:
         applications = postgres_applications(lab)
         for fault in ("switchover", "crash", "dead host"):
             reactions_s = inject(lab, fault, applications, 18)

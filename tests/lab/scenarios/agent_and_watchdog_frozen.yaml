@@ -2,7 +2,7 @@ about: >-
   The primary's agent and watchdog are frozen, and the host is partitioned from the standbys, which take over. Clients can still reach it.
   No process of quorate can fence it, so only the kernel fence closes its port in time.
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: async, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
+group: {durability: async, on_diverged: rejoin, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:
   - {at: 1s, fault: freeze_agent, host: leader, watchdog: true}
   - {at: 1s, fault: partition, a: leader, b: standby}

@@ -2,7 +2,7 @@ about: >-
   The primary's Postgres is killed repeatedly, and each time an agent crashes at a different step of the failover. The restarted agent
   continues, or another node takes over. There is no split brain, and no write is lost.
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
+group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:
   - {at: 1s, fault: kill_agent_during, host: [h1, h2, h3], during: PromoteService/set_sync_names}
   - {at: 1s, fault: kill_service, host: leader}

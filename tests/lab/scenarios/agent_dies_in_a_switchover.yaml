@@ -2,7 +2,7 @@ about: >-
   The primary's agent crashes while it stops Postgres for a switchover. Later an agent crashes while it applies the sync set. There is no
   split brain, and no write is lost.
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: sync, sync_timeout: 2s, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
+group: {sync_timeout: 2s, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:
   - {at: 1s, fault: kill_agent_during, host: leader, during: StopService/stop}
   - {at: 1s, command: switchover main}

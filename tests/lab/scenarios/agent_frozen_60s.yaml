@@ -2,7 +2,7 @@ about: >-
   The primary's agent is frozen for 60 s. The watchdog fences at the deadline, and another member takes over after takeover_wait. When the
   agent resumes, it finds its lease expired and follows the new leader.
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
+group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
 steps:
   - {at: 1s, fault: freeze_agent, host: leader}
   - {at: 61s, after: takeover, fault: heal}

@@ -1,6 +1,5 @@
 about: All hosts are paused for 10 s. The primary continues, and the history and `uptime` count the whole pause.
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: sync}
 steps:
   - {at: 3s, fault: freeze_host, host: [h1, h2, h3]}
   - {wait: 10s, fault: heal}

@@ -2,7 +2,6 @@ about: >-
   All hosts are paused for 15 s, and the primary's host dies just afterwards. The new leader's notification, the history and `uptime` count
   the whole pause, although delayed reports of the old primary arrive after it.
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: sync}
 steps:
   - {wait: 3s, fault: freeze_host, host: [h1, h2, h3]}
   - {wait: 14s, fault: kill_service, host: h1}

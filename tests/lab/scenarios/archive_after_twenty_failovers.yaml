@@ -2,7 +2,7 @@ about: >-
   Twenty failovers with continuous archiving (async). Each primary dies with WAL that it has not archived, and one lease holder dies
   before it promotes. A restore to `latest` from the first backup then has every row that the last primary has.
 start: {leader: h1}
-group: {durability: async, max_lag: 64MiB}
+group: {durability: async, on_diverged: rejoin, max_lag: 64MiB}
 before:
   - host: [h1, h2, h3]
     shell: |

@@ -1,6 +1,6 @@
 about: restore_command hangs on every member, as with an unresponsive file server, when the primary's Postgres is killed (sync).
 start: {leader: h1}
-group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
+group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:
   - at: 1s
     host: [h1, h2, h3]

@@ -2,7 +2,7 @@ about: >-
   archive_command hangs on the primary, and an operator requests a switchover. It completes as soon as the standby has all data, without
   waiting for the archiver (sync).
 start: {leader: h1}
-group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
+group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 settings: {archive_mode: "on", archive_command: "sleep 60; false"}
 steps:
   - {at: 1s, host: h1, shell: "psql -c 'SELECT pg_switch_wal()'"}

@@ -1,7 +1,6 @@
 about: Archiving fails on the primary, and works on its successor. The failures that the former primary remembers do not degrade the group.
 start: {leader: h1}
 settings: {archive_mode: "on", archive_command: "test $(hostname) != h1"}
-group: {durability: sync}
 steps:
   - at: 1s
     host: h1

@@ -1,7 +1,7 @@
 about: All hosts lose power, and boot while the coordinator stays down. The outage must be paged, and its whole length reported.
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1}
-group: {durability: sync, vip: 192.0.2.100/24}
+group: {vip: 192.0.2.100/24}
 workload: {every: 500ms}
 steps:
   - {at: 2s, fault: host_down, host: [h1, h2, h3]}

@@ -1,6 +1,6 @@
 about: The primary is partitioned from one standby, but both can reach the third host. There is at most one primary, and no flapping.
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: async, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
+group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:
   - {at: 1s, fault: partition, a: h1, b: h3}
   - {at: 12s, fault: heal}

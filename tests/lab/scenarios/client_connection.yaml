@@ -4,7 +4,6 @@ about: >-
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1}
 group:
-  durability: sync
   vip: 192.0.2.100/24
   client:
     dsn: host=192.0.2.100 user=plain dbname=template1 target_session_attrs=read-write

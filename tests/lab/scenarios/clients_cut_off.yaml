@@ -1,6 +1,6 @@
 about: Clients are partitioned from the primary, but the other hosts are not. There is no failover, because the primary is healthy.
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: async, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
+group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:
   - {at: 1s, fault: partition, a: leader, b: client}
   - {at: 8s, fault: heal}

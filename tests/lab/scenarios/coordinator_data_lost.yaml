@@ -2,7 +2,6 @@ about: >-
   The coordinator is restored from a snapshot, then wiped, and then its lease key is overwritten (sync). Each time one `recover` repairs the
   group, and the primary is not restarted. Finally the coordinator is wiped while the primary is fenced. No acknowledged row is lost.
 start: {leader: h1}
-group: {durability: sync}
 steps:
   - {at: 0s, fault: coordinator_snapshot}
   - {at: 0s, host: h2, shell: "quorate switchover main --to h2 --yes"}

@@ -1,6 +1,6 @@
 about: All of the coordinator's servers are stopped for 60 s. There is no outage, because failsafe mode extends the primary's lease.
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
+group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
 steps:
   - {at: 1s, fault: coordinator_down}
   - {at: 61s, fault: coordinator_up}

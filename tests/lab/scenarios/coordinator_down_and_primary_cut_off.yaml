@@ -2,7 +2,7 @@ about: >-
   The coordinator is down, and the primary is partitioned from the other hosts but not from its clients. It gets no more failsafe
   acknowledgements, so it is fenced at its deadline.
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: async, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
+group: {durability: async, on_diverged: rejoin, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:
   - {at: 1s, fault: coordinator_down}
   - {at: 5s, fault: partition, a: leader, b: standby}

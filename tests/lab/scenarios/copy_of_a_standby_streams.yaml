@@ -3,7 +3,7 @@ about: >-
   acknowledged write is lost (sync).
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1}
-group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
+group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:
   - at: 1s
     host: h3

@@ -2,7 +2,7 @@ about: >-
   The primary is partitioned from all other hosts and the clients. It fences itself at its deadline, and a standby takes over after
   takeover_wait.
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
+group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
 steps:
   - {at: 1s, fault: partition, a: leader, b: all}
   - {at: 7s, after: takeover, fault: heal}

@@ -1,6 +1,6 @@
 about: The disk with the state directory of the primary's agent is full. The agent keeps running with the state that it has in memory.
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
+group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
 steps:
   - {at: 1s, fault: disk_full, host: leader, of: state}
   - {at: 8s, fault: heal}

@@ -1,6 +1,6 @@
 about: The primary's Postgres is killed. Clients find the new primary through a VIP, and through a DNS record in a real BIND.
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, follows_leader: {vip: 192.0.2.100/24, dns: bind}}
+group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, follows_leader: {vip: 192.0.2.100/24, dns: bind}}
 steps:
   - {at: 1s, fault: kill_service, host: leader}
 until: 6s

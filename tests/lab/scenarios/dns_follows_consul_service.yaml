@@ -1,7 +1,7 @@
 about: The primary's Postgres is killed. Clients find the new primary through a service in Consul's DNS interface.
 coordinator: {type: consul}  # its DNS interface
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, follows_leader: {consul_service: main}}
+group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, follows_leader: {consul_service: main}}
 steps:
   - {at: 1s, fault: kill_service, host: leader}
 until: 6s

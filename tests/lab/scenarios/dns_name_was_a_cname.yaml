@@ -4,7 +4,6 @@ about: >-
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1, coordinator_leader: h3}
 group:
-  durability: sync
   follows_leader: {dns: powerdns, dns_records: [db 5 IN CNAME h1, h1 IN A 192.0.2.11]}
 workload: {through: name}
 before:

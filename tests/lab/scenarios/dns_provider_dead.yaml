@@ -2,7 +2,7 @@ about: >-
   The name server is dead when Postgres is killed. The VIP still moves, and the DNS record is updated at the agent's first retry after the
   name server returns.
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: sync, follows_leader: {vip: 192.0.2.100/24, dns: powerdns}}
+group: {follows_leader: {vip: 192.0.2.100/24, dns: powerdns}}
 steps:
   - {at: 500ms, fault: dns_down, stay: dead}
   - {at: 1s, fault: kill_service, host: leader}

@@ -3,7 +3,6 @@ about: >-
   the name server resumes.
 start: {leader: h1, coordinator_leader: h2}
 group:
-  durability: sync
   lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}
   follows_leader: {vip: 192.0.2.100/24, dns: bind}
 steps:

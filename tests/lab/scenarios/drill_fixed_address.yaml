@@ -1,7 +1,6 @@
 about: A drill fails if the failover succeeds but the client's address still points to the former primary.
 start: {leader: h1, coordinator_leader: h2}
 group:
-  durability: sync
   lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}
   objectives: {failover: {rto: 5s}}
   drills: {client: {dsn: host=192.0.2.11 user=plain dbname=postgres}}

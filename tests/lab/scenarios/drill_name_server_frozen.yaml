@@ -4,7 +4,6 @@ about: >-
 start: {leader: h1, coordinator_leader: h2}
 before: [{host: [h1, h2, h3], shell: "echo nameserver 192.0.2.200 > $LAB/resolv.conf; mount --bind $LAB/resolv.conf /etc/resolv.conf"}]
 group:
-  durability: sync
   lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}
   follows_leader: {dns: bind}
   objectives: {failover: {rto: 10ms}}

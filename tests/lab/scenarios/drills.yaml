@@ -1,7 +1,6 @@
 about: Both drills succeed through the VIP, measure the same outage as the lab's client, and appear in the history (sync).
 start: {leader: h1, coordinator_leader: h2}
 group:
-  durability: sync
   lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}
   vip: 192.0.2.100/24
   drills: {client: {dsn: host=192.0.2.100 user=plain dbname=postgres}}

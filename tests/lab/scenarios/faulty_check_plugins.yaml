@@ -2,7 +2,7 @@ about: >-
   Check plugins on the primary's node sleep for a minute, hold the GIL, abort and exhaust memory. Each is named and reports unknown,
   another check stays healthy throughout, and clients notice nothing.
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
+group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
 before:
   - {host: h1, shell: 'python -m tests.lab.faults.faulty_checks "$LAB/h1/installed"'}
 steps:

@@ -3,7 +3,7 @@ about: >-
   and a return to the first host.
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1, coordinator_leader: h3}
-group: {durability: sync, follows_leader: {vip: 203.0.113.10/32, cloud_delay: 1s}}
+group: {follows_leader: {vip: 203.0.113.10/32, cloud_delay: 1s}}
 steps:
   - {at: 3s, phase: switchover, command: switchover main --to h2}
   - {after: whole, wait: 5s, phase: crash, fault: kill_service, host: h2}

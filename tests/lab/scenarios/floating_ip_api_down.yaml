@@ -3,7 +3,7 @@ about: >-
   the address follows when the API is back.
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1, coordinator_leader: h3}
-group: {durability: sync, follows_leader: {vip: 203.0.113.10/32, cloud_delay: 1s}}
+group: {follows_leader: {vip: 203.0.113.10/32, cloud_delay: 1s}}
 steps:
   - at: 1s
     host: [h1, h2]

@@ -2,7 +2,7 @@ about: >-
   The leader's host dies while the sync set is empty, so no member is eligible (sync). The operator forces a failover. The former leader
   returns read-only with the rows that only it has, and is rewound by `reinit`.
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
+group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:
   - at: 0s
     host: h1

@@ -2,7 +2,7 @@ about: >-
   The primary's host loses power, and the coordinator's leader is on another host. The others wait for the lease to expire, and elect a new
   leader.
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
+group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
 steps:
   - {at: 1s, fault: host_down, host: leader}
   - {at: 7s, after: takeover, fault: heal}

@@ -1,7 +1,7 @@
 about: The host with the primary and Consul's leader loses power. Consul has its default timing, and quorate its default lease.
 coordinator: {type: consul, settings: {consul: {performance: default, autopilot: default, gossip_lan: default}}}
 start: {leader: h1, coordinator_leader: h1}
-group: {durability: sync, vip: 192.0.2.100/24}
+group: {vip: 192.0.2.100/24}
 steps:
   - {at: 3s, fault: host_down, host: leader}
   - {at: 12s, after: takeover, fault: heal}

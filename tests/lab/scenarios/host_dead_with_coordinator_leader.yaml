@@ -2,7 +2,7 @@ about: >-
   The primary's host loses power, and it also ran the coordinator's leader. The failover has to wait for the coordinator's election, which
   is measured in the same run.
 start: {leader: h1, coordinator_leader: h1}
-group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
+group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
 steps:
   - {at: 1s, fault: host_down, host: leader}
   - {at: 9s, after: takeover, fault: heal}

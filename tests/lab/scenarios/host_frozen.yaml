@@ -2,7 +2,7 @@ about: >-
   All processes on the primary's host are frozen for 6 s, which is longer than the lease. The kernel keeps running, so the kernel fence
   closes the port.
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: async, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
+group: {durability: async, on_diverged: rejoin, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:
   - {at: 1s, fault: freeze_host, host: leader}
   - {at: 7s, fault: heal}

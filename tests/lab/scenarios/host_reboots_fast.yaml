@@ -1,7 +1,7 @@
 about: >-
   The primary's host reboots before another member could take over. It does not accept writes again until it has reacquired the lease.
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
+group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
 steps:
   - {at: 1s, fault: host_down, host: leader}
   - {at: 1.5s, fault: heal}

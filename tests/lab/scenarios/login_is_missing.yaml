@@ -2,7 +2,7 @@ about: >-
   One standby's pg_hba.conf does not allow replication connections from the others. That would only matter once it is promoted, so quorate
   warns in advance.
 start: {leader: h1}
-group: {durability: async, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
+group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 before: [{host: h2, shell: "sed -i '/replication/d' $(dirname $CONF)/pg_hba.conf"}]
 steps:
   - {at: 1s, host: h1, shell: "quorate config check --node h1 $QUORATE_CONFIG 2>&1 | tee /dev/stderr | grep 'warning: .*replication login from h1 to h2.*pg_hba'"}

@@ -2,7 +2,7 @@ about: >-
   For 15 s, 30 % of all packets to and from the primary's host are lost. There is no split brain and no lost write, and a failover only if
   the lease expires.
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
+group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:
   - {at: 1s, fault: loss, host: leader, share: 30%}
   - {at: 16s, fault: heal}

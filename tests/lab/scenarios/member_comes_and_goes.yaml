@@ -2,7 +2,7 @@ about: >-
   A member is removed from the configuration on one host after another, and then added again. Each agent applies the change with a reload,
   and clients notice nothing (sync).
 start: {leader: h1}
-group: {durability: sync, lease: {ttl: 5s, renew: 1s, fence_budget: 500ms}}
+group: {lease: {ttl: 5s, renew: 1s, fence_budget: 500ms}}
 steps:
   - at: 1s
     host: [h3, h2, h1]

@@ -2,7 +2,7 @@ about: >-
   postgresql.conf sets synchronous_standby_names, as Patroni leaves it, but the group is async. Writes continue after a failover, after a
   switchover, and while all standbys are frozen.
 start: {leader: h1}
-group: {durability: async, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
+group: {durability: async, on_diverged: rejoin, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 settings: {synchronous_standby_names: "*"}
 steps:
   - {at: 1s, fault: kill_service, host: leader}

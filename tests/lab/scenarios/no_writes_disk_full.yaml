@@ -1,6 +1,6 @@
 about: The data disk of every member is full. One critical alert fires.
 start: {leader: h1}
-group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
+group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:
   - {at: 1s, fault: disk_full, host: [h1, h2, h3], of: data}
   - {after: alert, fault: heal}

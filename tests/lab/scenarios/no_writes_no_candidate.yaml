@@ -2,7 +2,7 @@ about: >-
   The leader dies after both standbys were down, so neither has the latest writes. There is no primary until it returns, and one critical
   alert fires.
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
+group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:
   - {at: 1s, host: [h2, h3], fault: quorate_down}
   - {at: 1s, host: [h2, h3], fault: kill_service}

@@ -1,6 +1,6 @@
 about: The leader's host dies while another voter is down, so the remaining one has no quorum. One critical alert fires.
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
+group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:
   - {at: 1s, host: h3, fault: quorate_down}
   - {at: 2s, fault: host_down, host: h1}

@@ -3,7 +3,6 @@ about: >-
   the pause, and kills the primary, which comes back read-only.
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1, coordinator_leader: h3}
-group: {durability: sync}
 steps:
   - {at: 1s, host: h1, shell: quorate pause main --reason x}
   - {wait: 0s, fault: freeze_watchdog, host: h1}

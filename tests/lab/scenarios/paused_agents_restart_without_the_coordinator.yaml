@@ -3,7 +3,6 @@ about: >-
   They find that it still accepts writes, and do not page.
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1}
-group: {durability: sync}
 steps:
   - {at: 1s, host: h1, shell: quorate pause main --reason x --yes}
   - {wait: 0s, fault: coordinator_down}

@@ -1,7 +1,6 @@
 about: The leader's host is lost during a pause, and the operator recovers the group without it. No acknowledged row is lost (sync).
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: sync}
 steps:
   - {at: 0s, host: h2, shell: "quorate pause main --reason firmware --yes"}
   - {at: 0s, fault: host_down, host: h1}

@@ -2,7 +2,7 @@ about: >-
   The leader's Postgres is killed while the group is paused, so there is no failover. Every agent reports the outage, its duration and the
   command that ends it. The history records both the pause and the outage.
 start: {leader: h1}
-group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
+group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:
   - {at: 1s, host: h2, shell: "quorate pause main --reason 'storage work'; quorate status | grep 'primary: h1'; quorate status | grep 'main: PAUSED'"}
   - {at: 2s, fault: kill_service, host: h1}

@@ -2,7 +2,7 @@ about: >-
   A table is dropped, and a backup is restored to the moment before (sync). After `recover --restored` the leader has the table, and the
   other members keep their data until `reinit`. One of them has no space for a second copy. A later failover keeps the table.
 start: {leader: h1}
-group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
+group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 before:
   - host: [h1, h2, h3]
     shell: |

@@ -3,7 +3,6 @@ about: >-
   agent restarts it.
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1, coordinator_leader: h3}
-group: {durability: sync}
 steps:
   - at: 1s
     host: h2

@@ -2,7 +2,7 @@ about: >-
   One of the coordinator's servers stays down, and then the leader gets a peer key that the others lack. The group works throughout, but
   every node names what would defeat the next failover, until it is repaired. The first is notified once.
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: sync, lease: {ttl: 20s, renew: 2s}}
+group: {lease: {ttl: 20s, renew: 2s}}
 workload: {every: 200ms}
 steps:
   - {at: 0s, host: h2, shell: 'eventually prints good status "verdict[''level'']"'}

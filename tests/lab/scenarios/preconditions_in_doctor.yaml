@@ -4,7 +4,7 @@ about: >-
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1}
 backups: true
-group: {durability: sync, lease: {ttl: 10s}, postgres: {parameters: {work_mem: 8MB}}}
+group: {lease: {ttl: 10s}, postgres: {parameters: {work_mem: 8MB}}}
 workload: {every: 200ms}
 steps:
   - {at: 0s, host: h1, shell: "quorate backup setup main; quorate backup run main"}

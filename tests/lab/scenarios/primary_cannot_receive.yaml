@@ -2,7 +2,7 @@ about: >-
   The primary can send to the other hosts but receives nothing from them, and clients reach both sides. Some of its lease renewals may be
   committed, but the responses are lost. It fences itself at its own deadline, and the others wait longer than that.
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: async, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
+group: {durability: async, on_diverged: rejoin, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:
   - {at: 1s, fault: one_way, from: standby, to: leader}
   - {at: 8s, after: takeover, fault: heal}

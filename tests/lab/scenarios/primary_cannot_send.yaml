@@ -2,7 +2,7 @@ about: >-
   The primary receives packets from the other hosts but cannot send to them, and clients reach both sides. The result is the same as in a
   full partition.
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: async, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
+group: {durability: async, on_diverged: rejoin, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:
   - {at: 1s, fault: one_way, from: leader, to: standby}
   - {at: 8s, after: takeover, fault: heal}

@@ -2,7 +2,7 @@ about: >-
   The agents adopt a running primary that has synchronous_standby_names in its postgresql.conf (async). It is not restarted, so it keeps its
   unlogged rows.
 start: {leader: h1}
-group: {durability: async, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
+group: {durability: async, on_diverged: rejoin, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 settings: {synchronous_standby_names: "*"}
 before:
   - host: h1

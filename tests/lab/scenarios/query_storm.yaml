@@ -1,6 +1,5 @@
 about: The primary runs 50 and then 100 queries per core. Nothing has failed, so there is no kill, no failover and no page.
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: sync}
 busy: {scale: 2, clients: 5, transactions_per_s: 10}
 settings: {shared_buffers: 128MB}
 steps:

@@ -2,7 +2,7 @@ about: >-
   quorate is removed from all hosts. Postgres keeps running as an ordinary primary with standbys, and accepts writes after a manual restart
   (sync).
 start: {leader: h1}
-group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
+group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:
   - {at: 1s, host: h1, shell: "! quorate leave main 2> $LAB/said; grep 'pause main' $LAB/said; quorate pause main --reason x"}
   - {at: 2s, ends_reports: true, fault: kill_agent, host: [h1, h2, h3], stay: dead}

@@ -1,6 +1,6 @@
 about: Each member is restarted to apply a setting. The leader is restarted last, after a switchover (sync).
 start: {leader: h1}
-group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
+group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:
   - {at: 1s, host: [h1, h2, h3], shell: "echo 'max_connections = 250' >> $CONF"}
   - at: 2s

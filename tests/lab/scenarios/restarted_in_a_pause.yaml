@@ -2,7 +2,7 @@ about: >-
   An operator pauses the group and restarts the leader's Postgres manually. It accepts writes again and keeps its unlogged rows. After the
   pause, it is sealed again and failover works.
 start: {leader: h1}
-group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
+group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:
   - {at: 1s, host: h1, shell: "psql -c 'CREATE UNLOGGED TABLE fleeting AS SELECT generate_series(1, 1000)'; quorate pause main --reason x"}
   - {at: 2s, host: h1, shell: "$AS_POSTGRES pg_ctl -D $DATA -w restart > /dev/null"}

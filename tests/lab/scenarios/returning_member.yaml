@@ -3,7 +3,7 @@ about: >-
   long before the stall. It is not promoted, `status` prints the command that would do that, and the primary returns with every order.
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1, coordinator_leader: h3}
-group: {vip: 192.0.2.100/24}
+group: {durability: async, vip: 192.0.2.100/24}
 workload: {every: 200ms}
 steps:
   - {wait: 1s, fault: host_down, host: h2}

@@ -4,7 +4,6 @@ about: >-
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1}
 settings: {archive_mode: "on", archive_command: "false"}
-group: {durability: sync}
 workload: {every: 500ms, through: leader}
 steps:
   - {at: 1s, fault: config_change, host: [h1, h2, h3], set: {notifications.pager.after: 1s}}

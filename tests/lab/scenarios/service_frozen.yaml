@@ -2,7 +2,7 @@ about: >-
   All processes of the primary's Postgres are frozen, but its agent is not. The agent detects this and kills Postgres. The host remains
   reachable for clients throughout.
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
+group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:
   - {at: 1s, fault: freeze_service, host: leader}
   - {at: 9s, after: takeover, fault: heal}

@@ -2,7 +2,7 @@ about: >-
   The primary's Postgres is killed. Its agent verifies that it is dead and releases the lease, so the standbys need not wait for the lease
   to expire.
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
+group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
 steps:
   - {at: 1s, fault: kill_service, host: leader}
 until: 6s

@@ -1,6 +1,6 @@
 about: Changes that would lock out only other nodes are undone or refused, and h1 keeps serving.
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: sync, lease: {ttl: 30s}}
+group: {lease: {ttl: 30s}}
 steps:
   - wait: 1s
     host: h1

@@ -3,7 +3,7 @@ about: >-
   later takes over (sync).
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1}
-group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
+group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:
   - {at: 1s, host: h2, shell: "echo 'max_connections = 300' >> $CONF; kill -INT $(head -1 $DATA/postmaster.pid)"}
   - {at: 5s, after: whole, command: switchover main --to h2 --reason more --yes}

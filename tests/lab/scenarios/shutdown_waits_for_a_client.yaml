@@ -3,7 +3,6 @@ about: >-
   The agent finishes it, and writes resume without an operator. The standby then gets the same, and is not promoted meanwhile.
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1, coordinator_leader: h3}
-group: {durability: sync}
 steps:
   - {at: 1s, fault: host_down, host: h2}
   - {wait: 0s, host: h1, shell: "setsid bash -c 'sleep 300 | psql' < /dev/null &> /dev/null &"}

@@ -2,7 +2,7 @@ about: >-
   A server outside the group has a replication slot on the leader. Every member maintains that slot, so it exists after a failover, and no
   disk fills up (sync). Before Postgres 15, the slot is created only after a promotion.
 start: {leader: h1}
-group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, postgres: {keep_slots: [dr_site]}}
+group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, postgres: {keep_slots: [dr_site]}}
 steps:
   - at: 1s
     host: [h1, h2, h3]

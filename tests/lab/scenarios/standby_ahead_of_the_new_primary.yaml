@@ -1,6 +1,6 @@
 about: The other standby has more WAL than the synchronous one. The new leader fetches it, so that standby follows without a rewind.
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
+group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
 steps:
   - at: 1s
     host: h1

@@ -3,7 +3,7 @@ about: >-
   the sync set. That happens after sync_timeout (here 3 s), not after Postgres' own timeout of a minute, and only once the coordinator
   accepts writes again. So the outage is slightly more than the longer of sync_timeout and the coordinator's election, and never their sum.
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: sync, sync_timeout: 3s, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
+group: {sync_timeout: 3s, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}, vip: 192.0.2.100/24}
 steps:
   - {at: 1s, fault: host_down, host: coordinator_leader}
   - {at: 10s, fault: heal}

@@ -3,7 +3,6 @@ about: >-
   not, and the finding then stays until the indexes are rebuilt. A library that both members lack is only a warning.
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1, coordinator_leader: h3}
-group: {durability: sync}
 workload: {every: 200ms}
 before:
   - host: [h1, h2]

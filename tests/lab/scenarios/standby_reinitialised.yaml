@@ -1,6 +1,5 @@
 about: A healthy standby is rebuilt by `reinit`. Clients keep writing, and no acknowledged row is lost (sync).
 start: {leader: h1}
-group: {durability: sync}
 steps:
   - at: 1s
     host: h3

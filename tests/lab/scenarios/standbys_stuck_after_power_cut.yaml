@@ -2,7 +2,6 @@ about: >-
   All hosts lose power during a transaction with many subtransactions, and the leader's host never returns (sync). Neither standby accepts
   connections without more WAL. The operator recovers one and rebuilds the other. No acknowledged row is lost.
 start: {leader: h1}
-group: {durability: sync}
 steps:
   - at: 0s
     host: h1

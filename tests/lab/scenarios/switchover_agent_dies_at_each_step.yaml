@@ -2,7 +2,6 @@ about: >-
   In each of a series of switchovers, an agent crashes at a different step: on the old primary, on the successor or on the other standby.
   The restarted agent continues. There is no split brain, and no write is lost.
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: sync}
 steps:
   - {after: whole, fault: kill_agent_during, host: leader, during: StopService/stop}
   - {after: whole, host: standby, shell: "quorate switchover main --yes || true"}

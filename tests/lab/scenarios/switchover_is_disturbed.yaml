@@ -2,7 +2,6 @@ about: >-
   During the checkpoint of a switchover, the other standby streams from the successor. First the successor crashes, and the primary keeps
   serving. In a second switchover the primary crashes. No row is lost.
 start: {leader: h1, coordinator_leader: h3}
-group: {durability: sync}
 steps:
   - at: 1s
     host: h1

@@ -3,7 +3,7 @@ about: >-
   succeeds once the name is back.
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1}
-group: {durability: sync, follows_leader: [{vip: {address: 198.51.100.100/24, interface: eth1}}]}
+group: {follows_leader: [{vip: {address: 198.51.100.100/24, interface: eth1}}]}
 workload: {through: leader}
 before: [{host: [h1, h2], shell: "ip link add eth1 type veth peer name switch; ip link set eth1 up; ip link set switch up"}]
 steps:

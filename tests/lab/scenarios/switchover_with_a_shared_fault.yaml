@@ -1,6 +1,5 @@
 about: A library is missing on every member, which none has noticed before the switchover. That is a warning, and refuses nothing.
 start: {leader: h1}
-group: {durability: sync}
 steps:
   - at: 1s
     host: h1

@@ -7,7 +7,7 @@ links:
   - {between: [east, north], round_trip: 30ms}
   - {between: [west, north], round_trip: 80ms}
 start: {leader: e1, coordinator_leader: e1}
-group: {sites: {}, follows_leader: {dns: bind}}
+group: {durability: async, on_diverged: rejoin, sites: {}, follows_leader: {dns: bind}}
 other_groups:
   cache: {engine: redis, group: {sites: {}}, settings: {appendonly: "yes"}}
   proxy: {engine: service, group: {sites: {}}, vips: {east: 192.0.2.100/24, west: 192.0.2.101/24}}

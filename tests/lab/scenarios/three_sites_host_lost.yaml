@@ -7,7 +7,7 @@ links:
   - {between: [east, north], round_trip: 30ms}
   - {between: [west, north], round_trip: 80ms}
 start: {leader: e1, coordinator_leader: e2}
-group: {durability: sync, sites: {sync_standby: other_site}, follows_leader: {dns: bind}}
+group: {sites: {sync_standby: other_site}, follows_leader: {dns: bind}}
 other_groups:
   cache: {engine: redis, group: {sites: {}}, settings: {appendonly: "yes"}}
 workload: {every: 50ms}

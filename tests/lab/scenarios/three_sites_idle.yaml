@@ -7,7 +7,7 @@ links:
   - {between: [east, north], round_trip: 30ms}
   - {between: [west, north], round_trip: 80ms}
 start: {leader: e1, coordinator_leader: w1}
-group: {durability: sync, sites: {}}
+group: {sites: {sync_standby: same_site}}
 workload: {every: 200ms}
 until: 10m
 expect:

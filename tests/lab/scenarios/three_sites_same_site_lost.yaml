@@ -7,7 +7,7 @@ links:
   - {between: [east, north], round_trip: 30ms}
   - {between: [west, north], round_trip: 80ms}
 start: {leader: e1, coordinator_leader: w1}
-group: {durability: sync, sites: {sync_standby: same_site, failover_delay: 15s}}
+group: {sites: {sync_standby: same_site, failover_delay: 15s}}
 workload: {every: 50ms}
 steps:
   - {at: 1s, host: e1, shell: "eventually synchronous e2"}

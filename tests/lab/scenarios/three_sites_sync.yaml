@@ -7,7 +7,7 @@ links:
   - {between: [east, north], round_trip: 30ms}
   - {between: [west, north], round_trip: 80ms}
 start: {leader: e1, coordinator_leader: e2}
-group: {durability: sync, sites: {sync_standby: other_site}, follows_leader: {dns: bind}}
+group: {sites: {sync_standby: other_site}, follows_leader: {dns: bind}}
 workload: {every: 50ms}
 steps:
   - {at: 1s, host: e1, shell: "eventually synchronous 'w[12]'"}

@@ -7,7 +7,6 @@ coordinator: {per_site: true}
 start: {leader: e1}
 backups: true
 group:
-  durability: sync
   sites: {first: east}
   follows_leader: {dns: bind}
   objectives: {failover: {rpo: 10s}}

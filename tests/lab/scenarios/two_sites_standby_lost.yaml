@@ -5,7 +5,7 @@ hosts: {e1: {site: east}, e2: {site: east}, e3: {site: east, witness: true}, w1:
 links: [{between: [east, west], round_trip: 80ms}]
 coordinator: {per_site: true}
 start: {leader: e1}
-group: {durability: sync, sites: {first: east}, follows_leader: {dns: bind}}
+group: {sites: {first: east}, follows_leader: {dns: bind}}
 workload: {every: 50ms}
 steps:
   - {at: 10s, phase: standby_site_lost, fault: site_down, site: west}

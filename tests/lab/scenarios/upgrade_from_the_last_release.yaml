@@ -12,7 +12,7 @@ database: fresh
 before:
   - host: h2
     shell: |
-      start_with_release ${RELEASE:-d20b7106}
+      start_with_release ${RELEASE:-8be01954}
       mkdir $LAB/site
       touch $LAB/site/page
       setsid python -m http.server -d $LAB/site 8001 < /dev/null &> /dev/null &

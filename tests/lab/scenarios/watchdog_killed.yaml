@@ -1,6 +1,6 @@
 about: The primary's watchdog is killed, as in an upgrade, and its supervisor restarts it. The primary keeps running, and is still guarded.
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: sync, vip: 192.0.2.100/24}
+group: {vip: 192.0.2.100/24}
 steps:
   - {at: 2s, phase: restart, fault: kill_watchdog, host: h1}
   - {wait: 8s, host: h1, shell: "led_by h1 main; prints 1 status epoch"}

@@ -3,7 +3,7 @@ about: >-
   and a crash is a failover and not a restart.
 busy: {}
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: async}
+group: {durability: async, on_diverged: rejoin}
 steps:
   - &write {after: whole, host: leader, shell: write_wal 10}
   - {wait: 4s, phase: switchover, host: leader, shell: quorate switchover main --yes}

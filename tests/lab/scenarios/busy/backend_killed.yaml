@@ -1,7 +1,6 @@
 about: One backend is killed, as by the OOM killer, and crash recovery would take 20 s. The synchronous standby takes over at once.
 busy: {}
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: sync}
 steps:
   - {at: 1s, host: h1, shell: dirty 100}
   - {wait: 1s, host: h1, shell: slow_recovery 6000000}

@@ -1,7 +1,6 @@
 about: The primary crashes while the standbys write a restartpoint that takes 40 s. The promotion does not wait for it.
 busy: {}
 start: {leader: h1, coordinator_leader: h3}
-group: {durability: sync}
 settings: {checkpoint_flush_after: 0}
 steps:
   - {at: 1s, host: h1, shell: dirty 300; sql CHECKPOINT}

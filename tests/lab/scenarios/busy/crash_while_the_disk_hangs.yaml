@@ -2,7 +2,6 @@ about: >-
   The primary's data disk hangs, and its postmaster is then killed. A standby takes over at once, although pg_control cannot be read.
 busy: {}
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: sync}
 steps:
   - {at: 5s, phase: hang, fault: disk_stall, host: h1, disks: [data]}
   - {wait: 1s, host: h1, shell: "dd if=$DATA/global/pg_control iflag=nocache count=0; kill -KILL $(head -1 $DATA/postmaster.pid)"}

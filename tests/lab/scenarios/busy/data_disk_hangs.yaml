@@ -1,7 +1,6 @@
 about: The primary's data disk hangs for 30 s. A standby takes over after 10 s, and the old primary accepts no write when its disk returns.
 busy: {}
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: sync}
 steps:
   - {at: 5s, phase: hang, fault: disk_stall, host: h1, disks: [data]}
   - {wait: 30s, after: takeover, phase: rejoin, fault: heal}

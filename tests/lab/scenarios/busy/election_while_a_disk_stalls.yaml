@@ -3,7 +3,7 @@ about: >-
   voters stall. Neither election causes a failover.
 busy: {}
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: sync, lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
+group: {lease: {ttl: 2s, renew: 400ms, fence_budget: 300ms}}
 steps:
   - {at: 3s, fault: disk_stall, host: h1, disks: [state, coordinator]}
   - {wait: 1s, fault: coordinator_leader_kill}

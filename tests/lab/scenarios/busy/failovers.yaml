@@ -1,7 +1,6 @@
 about: The downtime of a switchover, a killed backend, a crash and a dead host, each with 300 MB of dirty pages.
 busy: {}
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: sync}
 steps:
   - {at: 1s, host: leader, shell: dirty 300}
   - {wait: 2s, phase: switchover, host: leader, shell: quorate switchover main --to h3 --yes}

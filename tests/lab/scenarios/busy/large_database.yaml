@@ -4,7 +4,7 @@ about: >-
 busy: {scale: 640}
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1, coordinator_leader: h3}
-group: {durability: sync, postgres: {rejoin_timeout: 20s}}
+group: {postgres: {rejoin_timeout: 20s}}
 steps:
   - {at: 1s, host: h1, shell: dirty 200}
   - wait: 1s

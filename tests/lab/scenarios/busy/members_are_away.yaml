@@ -3,7 +3,6 @@ about: >-
   checkpoints, and catches up without a base backup.
 busy: {}
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: sync}
 steps:
   - {at: 1s, host: [h2, h3], shell: "stat -c '%i %w' $DATA/base > $LAB/$QUORATE_NODE.before"}
   - {wait: 30s, fault: host_down, host: h3}

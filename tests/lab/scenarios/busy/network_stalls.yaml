@@ -1,7 +1,6 @@
 about: The network of the primary's host, or of all hosts, stalls for up to 3 s, again and again. Nothing fails over.
 busy: {scale: 4}
 start: {leader: h1, coordinator_leader: h1}
-group: {durability: sync}
 steps:
   - {wait: 7s, fault: loss, host: h1, share: 100%}
   - {wait: 3s, fault: heal}

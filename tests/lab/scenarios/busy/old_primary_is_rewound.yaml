@@ -3,7 +3,6 @@ about: >-
   one of the new primary. The old primary is rewound with the manual's role.
 busy: {}
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: sync}
 steps:
   - {at: 1s, host: h1, shell: dirty 200}
   - wait: 1s

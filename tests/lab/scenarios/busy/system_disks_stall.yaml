@@ -2,7 +2,6 @@ about: >-
   The disks of the coordinator and the agents stall for 8 s on all hosts, and writes go on. Then all disks stall, and the primary is kept.
 busy: {}
 start: {leader: h1, coordinator_leader: h2}
-group: {durability: sync}
 steps:
   - {at: 1s, host: h1, shell: dirty 200}
   - {wait: 2s, phase: system disks, fault: disk_stall, host: all, disks: [state, coordinator]}

@@ -4,7 +4,7 @@ about: >-
 hosts: {h1: {}, h2: {}, h3: {}, h4: {witness: true}}
 start: {leader: h1, coordinator_leader: h4}
 settings: {wal_level: logical}
-group: {durability: sync, vip: 192.0.2.100/24, postgres: {logical_slots: failover}}
+group: {vip: 192.0.2.100/24, postgres: {logical_slots: failover}}
 steps:
   - {at: 1s, host: h1, shell: "sql 'CREATE TABLE orders (id int); CREATE PUBLICATION app FOR TABLE orders, lab_ledger; ALTER ROLE plain SUPERUSER'"}
   - wait: 0s

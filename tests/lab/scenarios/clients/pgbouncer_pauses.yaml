@@ -4,7 +4,6 @@ about: >-
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1, coordinator_leader: h3}
 group:
-  durability: sync
   follows_leader:
     - pgbouncer:
         consoles: ["192.0.2.13:6432"]

@@ -2,7 +2,6 @@ about: pgbench runs through the example's PgBouncer during ten switchovers, a re
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1, coordinator_leader: h3}
 group:
-  durability: sync
   follows_leader:
     - pgbouncer:
         consoles: ["192.0.2.13:6432"]

@@ -4,7 +4,6 @@ about: >-
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1, coordinator_leader: h3}
 group:
-  durability: sync
   follows_leader: [{vip: {address: [192.0.2.100/24, "2001:db8::100/64"]}}]
 before:
   - {host: [h1, h2, h3], shell: make_container; detach /dev/null $IDLE serve 7000; detach /dev/null $CONTAINER $IDLE serve 7000}

@@ -1,7 +1,7 @@
 about: The same as vip_idle_clients with 10,000 connections, which must not delay the switchover or the failover.
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1, coordinator_leader: h3}
-group: {durability: sync, vip: 192.0.2.100/24}
+group: {vip: 192.0.2.100/24}
 before:
   - {host: [h1, h2], shell: detach /dev/null $IDLE serve 7000}
 steps:

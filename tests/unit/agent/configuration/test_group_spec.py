@@ -14,7 +14,7 @@ def test_group_is_converted_to_a_spec_for_the_decision_core(configuration: Confi
     assert (spec.name, spec.engine, spec.voters) == ("pg-main", "postgres", ("pg1", "pg2"))
     assert spec.members == {"pg1": Candidacy(100), "pg2": Candidacy(90)}
     assert (spec.terms, spec.renew_s, spec.patience_s) == (Terms(5.0, 0.5), 1.0, 10.0)
-    assert (spec.durability, spec.on_crash, spec.max_lag_bytes) == (Durability.ASYNC, OnCrash.FAILOVER, 1 << 20)
+    assert (spec.durability, spec.on_crash, spec.max_lag_bytes) == (Durability.SYNC, OnCrash.FAILOVER, 1 << 20)
     assert (spec.restart_timeout_s, spec.sync_timeout_s, spec.cooldown_s) == (10.0, 3.0, 60.0)
     assert spec.required_fences == {FenceLayer.SEAL, FenceLayer.WATCHDOG}
 
@@ -25,10 +25,32 @@ def test_explicit_fence_list_determines_the_required_fences(base: str, yaml_text
     assert group_spec_of(parse(text, "f", {}), "pg-main").required_fences == layers
 
 
-@pytest.mark.parametrize(("yaml_text", "holds"), [("", False), ("on_diverged: rejoin", False), ("on_diverged: hold", True)])
-def test_diverged_member_is_held_only_with_on_diverged_hold(base: str, yaml_text: str, holds: bool) -> None:
-    text = base.replace("engine: postgres", f"engine: postgres\n    {yaml_text}")
-    assert group_spec_of(parse(text, "f", {}), "pg-main").holds_diverged is holds
+@pytest.mark.parametrize(
+    ("yaml_text", "holds"), [("", (False, True)), ("on_diverged: rejoin", (False, False)), ("on_diverged: hold", (True, False))]
+)
+def test_only_on_diverged_rejoin_discards_lost_writes(base: str, yaml_text: str, holds: tuple[bool, bool]) -> None:
+    spec = group_spec_of(parse(base.replace("engine: postgres", f"engine: postgres\n    {yaml_text}"), "f", {}), "pg-main")
+    assert (spec.holds_diverged, spec.holds_lost_writes) == holds
+
+
+@pytest.mark.parametrize(
+    ("engine", "members", "durability"),
+    [
+        ("postgres", "a: {}", "sync"),
+        ("postgres", "a: {}, b: {}", "sync"),
+        ("postgres", "a: {}, b: {}, c: {nosync: true}", "sync"),
+        ("postgres", "a: {}, b: {nofailover: true, nosync: true}", "sync"),
+        ("postgres", "a: {}, b: {nosync: true}", "async"),
+        ("postgres", "a: {}, b: {nosync: true}, c: {priority: 0}", "async"),
+        ("postgres", "a: {nosync: true}, b: {nosync: true}", "async"),
+        ("redis", "a: {}, b: {}", "async"),
+    ],
+)
+def test_postgres_is_sync_by_default_unless_nosync_would_leave_no_failover(engine: str, members: str, durability: str) -> None:
+    nodes = ", ".join(f"{name}: {{address: 192.0.2.{n}, api: '192.0.2.{n}:8480'}}" for n, name in enumerate("abc", 1))
+    section = "postgres: {data_dir: /srv/pg, socket_dir: /run}" if engine == "postgres" else "redis: {data_dir: /srv/r, config_file: /r}"
+    text = f"coordination: {{etcd: {{}}}}\nnodes: {{{nodes}}}\ngroups: {{main: {{engine: {engine}, members: {{{members}}}, {section}}}}}"
+    assert parse(text, "f", {}).groups["main"].durability == durability
 
 
 def with_keys(base: str, group: str, pg2: str = "") -> str:
@@ -46,7 +68,7 @@ def test_strict_mode_keeps_a_finite_timeout_for_replacing_a_standby(base: str) -
 @pytest.mark.parametrize(
     ("group", "pg2", "reason"),
     [
-        ("sync_timeout: never", "", "durability: sync"),
+        ("durability: async, sync_timeout: never", "", "durability: sync"),
         ("durability: sync, sync_timeout: never", "nosync: true", "two members"),
         ("durability: sync, sync_timeout: never", "nofailover: true", "two members"),
         ("durability: sync, sync_timeout: forever", "", "write never"),

@@ -29,7 +29,7 @@ def run_config_check(directory: Path, text: str, changes: dict[str, str]) -> tup
         (THREE_SITES, {}, "north", "the primary continues"),
         (THREE_SITES, SAME_SITE, "east", "`quorate failover pg --to w1`"),
         (THREE_SITES, SAME_SITE | {"e2: {}, ": ""}, "east", "loses no acknowledged write"),
-        (THREE_SITES, {"durability: sync": "max_lag: 2MiB"}, "west", "may lose 2.0 MiB"),
+        (THREE_SITES, {"durability: sync": "durability: async\n    max_lag: 2MiB"}, "west", "may lose 2.0 MiB"),
         (THREE_SITES, NO_WITNESS, "west", "until you run `quorate recover pg --site east --assume-down west`"),
         (THREE_SITES, SERVERS_IN_TWO, "east", "new Consul and run `quorate recover pg --site west --assume-down east`"),
         (THREE_SITES, {", w1: {}, w2: {}": ""}, "east", "down until the site returns"),

@@ -35,9 +35,16 @@ def test_complete_environment_file_is_imported(tmp_path: Path) -> None:
     assert "SHOP" in result.remarks
 
 
-@pytest.mark.parametrize(("value", "ttl"), [("30", "30s"), ("2500ms", "2500ms"), ("1m", "1m")])
+@pytest.mark.parametrize(("value", "ttl"), [("3", "3s"), ("2500ms", "2500ms")])
 def test_election_timeout_is_read_with_or_without_a_unit(tmp_path: Path, value: str, ttl: str) -> None:
     assert imported(tmp_path, f"{STACK}LEADER_ELECTION_TIMEOUT={value}").keys["groups"]["postgres"]["lease"]["ttl"] == ttl
+
+
+@pytest.mark.parametrize("value", ["30", "1m"])
+def test_election_timeout_above_the_default_is_not_imported(tmp_path: Path, value: str) -> None:
+    result = imported(tmp_path, f"{STACK}LEADER_ELECTION_TIMEOUT={value}")
+    assert "lease" not in result.keys["groups"]["postgres"]
+    assert "LEADER_ELECTION_TIMEOUT" in result.remarks
 
 
 def test_election_timeout_is_not_imported_for_a_stack_without_postgres(tmp_path: Path) -> None:

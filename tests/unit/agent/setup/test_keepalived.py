@@ -48,7 +48,7 @@ def test_complete_keepalived_conf_is_imported(tmp_path: Path) -> None:
     first_group = result.keys["groups"]["vi_1"]
     second_group = result.keys["groups"]["vi_2"]
     assert first_group["members"] == {"here": {"priority": 150}, "node-192-0-2-12": {}}
-    assert first_group["lease"] == {"ttl": "6s", "renew": "2s"}
+    assert "lease" not in first_group, "three adverts take 6 s, which is longer than the default"
     assert first_group["service"] == {"runs": "everywhere", "preempt": True, "preempt_after": "1s", "health": ["chk"]}
     assert first_group["follows_leader"] == [
         {"vip": {"address": "192.0.2.100/24", "interface": "eth0", "label": "eth0:db"}},
@@ -117,7 +117,7 @@ def test_keepalived_vip_is_attached_to_the_database_group_of_the_same_name(tmp_p
     second = first.replace("192.0.2.12", "192.0.2.13").replace("192.0.2.11", "192.0.2.12").replace("150", "90")
     result = imported(tmp_path, *(SAMPLES["patroni"], first)[::order], second, node="pg1")
     assert result.group["follows_leader"] == [{"vip": {"address": "192.0.2.100/24", "interface": "eth1"}}]
-    assert (result.group["lease"]["ttl"], result.addresses, result.problems) == ("20s", {"pg1": "192.0.2.11"}, ())
+    assert (result.group.get("lease"), result.addresses, result.problems) == (None, {"pg1": "192.0.2.11"}, ())
     assert result.warnings == {"bootstrap.dcs"}
 
 

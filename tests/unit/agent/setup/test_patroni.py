@@ -53,18 +53,18 @@ def test_complete_patroni_file_is_imported(tmp_path: Path) -> None:
     assert (section["data_dir"], section["bin_dir"], section["socket_dir"]) == ("/srv/pg", "/usr/lib/postgresql/15/bin", "/srv/pg")
     assert (section["admin"]["user"], result.password(section["admin"])) == ("postgres", "s:u")
     assert section["replication"] == {"user": "repl", "password": "x"}
-    assert (group["lease"], group["max_lag"], group["durability"]) == ({"ttl": "20s", "renew": "5s"}, "3000001B", "sync")
+    assert (group.get("lease"), group["max_lag"], group["durability"]) == (None, "3000001B", "sync")
     assert group["follows_leader"] == [{"consul_service": {"name": "shop"}}]
-    assert {"bootstrap.dcs.retry_timeout", "bootstrap.initdb"} <= result.remarks
+    assert {"bootstrap.dcs.retry_timeout", "bootstrap.dcs.ttl", "bootstrap.initdb"} <= result.remarks
     assert section["parameters"] == {"shared_buffers": "1GB"}
     assert "tags.nofailover" not in result.remarks
 
 
 def test_the_current_cluster_settings_override_every_members_bootstrap_section(tmp_path: Path) -> None:
-    (tmp_path / "patroni.dynamic.json").write_text('{"ttl": 40, "loop_wait": 5, "synchronous_mode": true, "standby_cluster": null}')
+    (tmp_path / "patroni.dynamic.json").write_text('{"ttl": 4, "loop_wait": 1, "synchronous_mode": true, "standby_cluster": null}')
     local = patroni_file(1, f"postgresql: {{data_dir: {tmp_path}}}", "{ttl: 30, standby_cluster: {host: 198.51.100.5}}")
     result = imported(tmp_path, patroni_file(2, dcs="ttl: 30"), local)
-    assert (result.group["durability"], result.group["lease"]) == ("sync", {"ttl": "40s", "renew": "5s"})
+    assert (result.group["durability"], result.group["lease"]) == ("sync", {"ttl": "4s", "renew": "1s"})
     assert not result.warnings
 
 
@@ -73,9 +73,9 @@ def test_bootstrap_section_is_used_with_a_warning_if_cluster_settings_are_unread
     if content is not None:
         (tmp_path / "patroni.dynamic.json").write_text(content)
     result = imported(
-        tmp_path, patroni_file(2), patroni_file(1, f"postgresql: {{data_dir: {tmp_path}}}", "{ttl: 40, synchronous_mode: true}")
+        tmp_path, patroni_file(2), patroni_file(1, f"postgresql: {{data_dir: {tmp_path}}}", "{ttl: 4, synchronous_mode: true}")
     )
-    assert (result.group["durability"], result.group["lease"]["ttl"]) == ("sync", "40s")
+    assert (result.group["durability"], result.group["lease"]["ttl"]) == ("sync", "4s")
     (warning,) = (remark for _, remark in result.draft.remarks if remark.is_warning)
     assert "patronictl show-config" in warning.sentence
 
@@ -85,19 +85,31 @@ def test_bootstrap_section_is_used_with_a_warning_if_cluster_settings_are_unread
     [
         (patroni_file(dcs="postgresql: {parameters: {synchronous_standby_names: '*'}}"), "durability", "sync"),
         (patroni_file(overrides="postgresql: {parameters: {synchronous_standby_names: pg2}}"), "durability", "sync"),
-        (patroni_file(dcs="postgresql: {parameters: {synchronous_standby_names: ''}}"), "durability", "async"),
         (patroni_file(dcs="synchronous_mode: quorum"), "durability", "sync"),
-        (patroni_file(dcs="synchronous_mode: 0"), "durability", "async"),
         (patroni_file(dcs="primary_start_timeout: 45"), "restart_timeout", "45s"),
         (patroni_file(dcs="master_start_timeout: 45"), "on_crash", "restart"),
-        (patroni_file(dcs="{ttl: 20, failsafe_mode: false}"), "lease", {"ttl": "20s", "renew": "6700ms", "failsafe": False}),
-        (patroni_file(dcs="{ttl: 90, loop_wait: 20}"), "lease", {"ttl": "90s", "renew": "10s"}),
+        (patroni_file(dcs="{ttl: 20, failsafe_mode: false}"), "lease", {"failsafe": False}),
+        (patroni_file(dcs="{ttl: 3, loop_wait: 20}"), "lease", {"ttl": "3s", "renew": "1s"}),
     ],
     ids=lambda value: "file" if "scope" in str(value) else str(value),
 )
 def test_group_settings_keep_their_meaning(tmp_path: Path, text: str, key: str, expected: object) -> None:
     result = imported(tmp_path, text)
     assert (result.group[key], result.problems) == (expected, ())
+
+
+@pytest.mark.parametrize("dcs", ["{}", "synchronous_mode: 0", "{ttl: 90, postgresql: {parameters: {synchronous_standby_names: ''}}}"])
+def test_an_asynchronous_cluster_gets_the_defaults_and_the_summary_says_what_changes(tmp_path: Path, dcs: str) -> None:
+    result = imported(tmp_path, patroni_file(1, dcs=dcs), patroni_file(2, dcs=dcs))
+    assert not {"durability", "lease", "on_diverged"} & result.group.keys()
+    remarks = {remark.setting: remark.sentence for _, remark in result.draft.remarks}
+    assert "each commit waits for a standby" in remarks["durability"]
+    assert "replaced after about 5s" in remarks["bootstrap.dcs.ttl"]
+
+
+def test_import_warns_if_nosync_makes_the_group_asynchronous(tmp_path: Path) -> None:
+    result = imported(tmp_path, patroni_file(1), patroni_file(2, "tags: {nosync: true}"))
+    assert ("durability" in result.group, "durability" in result.warnings) == (False, True)
 
 
 @pytest.mark.parametrize(

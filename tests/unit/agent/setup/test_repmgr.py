@@ -52,7 +52,7 @@ def test_complete_repmgr_conf_is_imported(tmp_path: Path) -> None:
     ids=lambda value: value[-30:] if isinstance(value, str) else "",
 )
 def test_a_safety_property_that_is_lost_or_unknown_is_a_warning(tmp_path: Path, text: str, expected_settings: set[str]) -> None:
-    assert imported(tmp_path, text).warnings == {"durability", *expected_settings}
+    assert imported(tmp_path, text).warnings == expected_settings
 
 
 @pytest.mark.parametrize(

@@ -54,7 +54,7 @@ def test_shell_quoted_values_are_read_back(variables: dict[str, str]) -> None:
 def test_the_services_of_a_compose_file_make_one_group(tmp_path: Path) -> None:
     result = imported(tmp_path, COMPOSE)
     assert result.group["members"] == {"pg-0": {"priority": 150}, "pg-1": {"priority": 50}}
-    assert (result.password(result.group["postgres"]["replication"]), result.warnings) == ("pa$word", {"durability"})
+    assert (result.password(result.group["postgres"]["replication"]), result.warnings) == ("pa$word", set())
 
 
 def test_compose_file_without_variables_suggests_docker_compose_config(tmp_path: Path) -> None:

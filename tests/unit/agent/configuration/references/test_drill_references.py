@@ -27,8 +27,8 @@ def config_text(engine: str, keys: str, coordination: str = "consul: {}") -> str
     [
         ("postgres", "drills: {only_while: ha}", "drills.only_while"),
         ("postgres", f"drills: {{restore: {{{WEEKLY}}}}}", "drills.restore"),
-        ("postgres", f"drills: {{kill: {{{WEEKLY}}}}}", "drills.kill.schedule"),
-        ("postgres", f"drills: {{kill: {{{WEEKLY}}}}}, durability: sync", None),
+        ("postgres", f"drills: {{kill: {{{WEEKLY}}}}}, durability: async", "drills.kill.schedule"),
+        ("postgres", f"drills: {{kill: {{{WEEKLY}}}}}", None),
         ("postgres", "drills: {client: {dsn: 'host=a,b user=drill'}}", None),
         ("postgres", "drills: {client: {dsn: 'user=drill password=hunter2'}}", "drills.client.dsn"),
         ("postgres", "drills: {client: {dsn: 'host=a port=0 password=hunter2'}}", "drills.client.dsn"),

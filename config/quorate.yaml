@@ -684,7 +684,7 @@ groups:                                # failover groups, each with one lease an
         roles: []                      # roles that may have their own synchronous_commit
         databases: []                  # databases that may have their own synchronous_commit
         settings: []                   # for the whole server: synchronous_commit, fsync, full_page_writes
-      #keep_slots: [dr_site]           # physical slots of servers outside the group; kept on every member to survive a failover
+      #keep_slots: [dr_site]           # physical slots that the primary creates if they are missing; every such slot survives a failover
       start_timeout: 1m                # maximum time for Postgres to start
       stop_timeout: 5s                 # maximum time for a clean shutdown, after which Postgres is stopped by force
       rejoin_timeout: 1h               # a rewind or base backup that makes no progress for this long is restarted

@@ -31,6 +31,7 @@ STARTED_AS = "PG_QUORATE_STREAM"
 """A variable with the stream's name, which marks a server as started by the agent. A database container passes on only PG variables."""
 MAX_NAME_BYTES = 63
 ADMIN = Login("postgres")
+MONITOR = Login("quorate")
 REPLICATOR = Login("replicator")
 
 
@@ -57,11 +58,12 @@ class PostgresInstance(Instance):
     bin_dir: Path | None = None
     database: str = "postgres"
     admin: Login = ADMIN
+    monitor: Login = MONITOR
     replication: Login = REPLICATOR
     rewind: Login | None = None
     """The credentials with which pg_rewind connects to the leader, or None to use `admin`."""
     kept_slots: tuple[str, ...] = ()
-    """Physical slots of servers outside the group, which every member keeps."""
+    """Physical slots that the primary creates if they are missing."""
     other_members: tuple[str, ...] = ()
     keeps_logical_slots: bool = False
     """Whether logical replication slots are carried across a failover (`logical_slots: failover`)."""

@@ -1,9 +1,8 @@
-"""Maintain replication slots for servers outside the group, and drop the slots of former members.
+"""Keep the physical replication slots of consumers outside the group, and drop the slots of former members.
 
-Every member keeps the slots of outside servers (disaster recovery, backups), so that they survive a failover. Slots are not replicated, so
-each member creates its own, and a standby advances it to the position of the leader's: it retains what the outside server still needs, and
-no more. Before PostgreSQL 15 a standby cannot read that position, so a member creates the slots when it becomes the leader. An unused slot
-retains WAL until the disk is full, so the leader drops those of nodes that are no longer members.
+Slots are not replicated, so each standby has a copy of every such slot of the primary, and advances it to the primary's position: it
+retains what the consumer still needs, and no more. A file in the slot's directory marks it as the group's, and disappears with the slot. A
+slot that was created on a standby has no such file, and is left to its own consumer.
 """
 
 from __future__ import annotations
@@ -11,20 +10,34 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Iterable
+from math import inf
+from pathlib import Path
 
 import psycopg
 from psycopg.pq import ExecStatus
-from psycopg.rows import TupleRow
 from psycopg.sql import SQL, Identifier
 
 from actions.base import ActionError, ActionTimeout
 from actions.instance_process import POLL_S
-from actions.postgres.instance import SLOT_PREFIX, PostgresInstance, Upstream, parse_lsn, slot_name
+from actions.postgres.files import write_durably
+from actions.postgres.instance import SLOT_PREFIX, PostgresInstance, Upstream, slot_name
 from actions.postgres.session import Connection, PostgresSession, fetch, local_replication_connection, upstream_connection, with_deadline
 from agent.toolkit.polling import Polling
+from agent.toolkit.text import format_lsn
+from agent.toolkit.threads import in_thread
 
 SLOT_TIMEOUT_S = 5.0
-_LOCAL_SLOTS_QUERY = "SELECT slot_name, restart_lsn FROM pg_replication_slots WHERE slot_type = 'physical' AND slot_name = ANY(%s)"
+MARKER = "quorate.kept"
+_OUTSIDE_SLOTS_QUERY = """
+SELECT slot_name::text, (restart_lsn - '0/0')::bigint FROM pg_replication_slots
+WHERE slot_type = 'physical' AND NOT temporary AND NOT starts_with(slot_name, %s)
+"""
+_CREATE_QUERY = "SELECT pg_create_physical_replication_slot(%s, %s)"
+_ADVANCE_QUERY = """
+SELECT pg_replication_slot_advance(slot_name, target) FROM pg_replication_slots, CAST(%s AS pg_lsn) AS target
+WHERE slot_name = %s AND NOT active AND restart_lsn < target
+"""
+_WAL_END_QUERY = "SELECT (CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_lsn() END - '0/0')::bigint"
 _FORMER_MEMBER_SLOTS_QUERY = """
 SELECT slot_name FROM pg_replication_slots
 WHERE slot_type = 'physical' AND NOT active AND starts_with(slot_name, %s) AND slot_name <> ALL(%s)
@@ -55,25 +68,75 @@ async def drop_slots_of_former_members(session: PostgresSession, members: Iterab
     await drop_slots(session, _FORMER_MEMBER_SLOTS_QUERY, (SLOT_PREFIX, [slot_name(node) for node in members]))
 
 
-async def drop_kept_slots(instance: PostgresInstance, session: PostgresSession) -> None:
-    """Drop a standby's copies of the leader's slots when its agent stops managing it, because nothing would advance them."""
-    await drop_slots(session, _INACTIVE_SLOTS_QUERY, (list(instance.kept_slots),))
+async def drop_kept_slots(instance: PostgresInstance, session: PostgresSession) -> list[str]:
+    """Drop a standby's copies of the primary's slots, because nothing would advance them without its agent. Return those that remain."""
+    copies = await _marked(instance, await _outside_slots(session))
+    await drop_slots(session, _INACTIVE_SLOTS_QUERY, (copies,))
+    return [name for (name,) in await session.rows(_INACTIVE_SLOTS_QUERY, (copies,))]
 
 
-async def maintain_kept_slots(instance: PostgresInstance, session: PostgresSession, upstream: Upstream | None) -> None:
-    """Create the instance's `kept_slots` and advance them to their positions on `upstream`, which is None on the leader.
+async def _outside_slots(session: PostgresSession) -> dict[str, int | None]:
+    """Return the restart LSN of each local slot for a consumer outside the group, or None if it retains no WAL."""
+    return dict(await session.rows(_OUTSIDE_SLOTS_QUERY, (SLOT_PREFIX,)))
 
-    A former primary's slot has the last xmin of its consumer. hot_standby_feedback would pass that on for ever, so it is cleared.
-    Raises ActionError and psycopg.Error.
+
+async def _marked(instance: PostgresInstance, names: Iterable[str]) -> list[str]:
+    return await in_thread(lambda: [name for name in names if name in instance.kept_slots or _marker(instance, name).exists()])
+
+
+def _marker(instance: PostgresInstance, name: str) -> Path:
+    return instance.data_dir / "pg_replslot" / name / MARKER
+
+
+async def _mark(instance: PostgresInstance, name: str) -> None:
+    with contextlib.suppress(FileNotFoundError):  # the slot was dropped meanwhile
+        await in_thread(write_durably, _marker(instance, name), b"")
+
+
+async def claim_slots(instance: PostgresInstance, session: PostgresSession) -> None:
+    """On the primary, create the missing `kept_slots`, and mark every slot as the group's. Raises ActionError, OSError, psycopg.Error."""
+    slots = await _outside_slots(session)
+    for name in {*instance.kept_slots} - slots.keys():
+        await session.rows(_CREATE_QUERY, (name, True))
+    for name in slots.keys() - await _marked(instance, slots):
+        await _mark(instance, name)
+
+
+async def copy_slots(instance: PostgresInstance, session: PostgresSession, upstream: Upstream) -> tuple[str, ...]:
+    """On a standby, create, advance and drop the copies of the upstream's slots. Raises ActionError, OSError and psycopg.Error.
+
+    Return the slots whose copy lacks WAL that the original retains. A new copy begins only at the last restartpoint.
     """
-    names = list(instance.kept_slots)
-    desired = dict.fromkeys(names) if upstream is None else await _read_slots(instance, upstream, names)
-    local_slots = {str(name): lsn for name, lsn in await session.rows(_LOCAL_SLOTS_QUERY, (names,))}
-    for name, lsn in desired.items():
-        if name not in local_slots:
-            await session.rows("SELECT pg_create_physical_replication_slot(%s, true)", (name,))
-        elif lsn is not None and local_slots[name] is not None and parse_lsn(str(local_slots[name])) < parse_lsn(lsn):
-            await session.rows("SELECT pg_replication_slot_advance(%s, %s::pg_lsn)", (name, lsn))
+    async with upstream_connection(instance, upstream, instance.monitor, SLOT_TIMEOUT_S) as connection:
+        rows = await with_deadline(connection, fetch(connection, _OUTSIDE_SLOTS_QUERY, (SLOT_PREFIX,)), SLOT_TIMEOUT_S)
+    originals: dict[str, int | None] = dict(rows)
+    local = await _outside_slots(session)
+    copies = await _marked(instance, local)
+    obsolete = [name for name in copies if name not in originals or (local[name] is None and originals[name] is not None)]
+    await drop_slots(session, _INACTIVE_SLOTS_QUERY, (obsolete,))
+    local = await _outside_slots(session)
+    for name, lsn in originals.items():
+        if name not in local:
+            with contextlib.suppress(psycopg.errors.ConfigurationLimitExceeded):  # max_replication_slots; it is returned as missing
+                await session.rows(_CREATE_QUERY, (name, lsn is not None))
+                await _mark(instance, name)
+        if lsn is not None and (name in copies or name not in local):
+            await session.rows(_ADVANCE_QUERY, (format_lsn(lsn), name))
+    await _release_old_rows(instance, session, copies)
+    local = await _outside_slots(session)
+    return tuple(name for name, lsn in sorted(originals.items()) if name not in local or (lsn is not None and (local[name] or inf) > lsn))
+
+
+async def limit_slots(session: PostgresSession, free_bytes: int) -> None:
+    """Advance each unused slot that retains more WAL than the disk has free. Its consumer then fails, instead of this server."""
+    if slots := await _outside_slots(session):
+        ((end_lsn,),) = await session.rows(_WAL_END_QUERY)
+        for name in slots if end_lsn > free_bytes else ():
+            await session.rows(_ADVANCE_QUERY, (format_lsn(end_lsn - free_bytes), name))
+
+
+async def _release_old_rows(instance: PostgresInstance, session: PostgresSession, names: list[str]) -> None:
+    """Clear the xmin that a former primary's slot has from its consumer. hot_standby_feedback would pass it on for ever."""
     for name, replayed_lsn in await session.rows(_SLOTS_WITH_XMIN_QUERY, (names,)):
         try:
             async with asyncio.timeout(SLOT_TIMEOUT_S), await local_replication_connection(instance) as connection:
@@ -107,18 +170,3 @@ async def _clear_xmin(session: PostgresSession, connection: Connection, name: st
         await Polling(None, POLL_S).until(is_cleared)
     finally:
         await connection.close()
-
-
-async def _read_slots(instance: PostgresInstance, upstream: Upstream, names: list[str]) -> dict[str, str | None]:
-    """Return the restart LSN of each of the slots that the upstream has."""
-    async with upstream_connection(instance, upstream, instance.replication, SLOT_TIMEOUT_S, replication=True) as connection:
-        if connection.info.server_version < 150000:
-            return {}
-        positions = {name: await with_deadline(connection, _read_slot(connection, name), SLOT_TIMEOUT_S) for name in names}
-    return {name: lsn for name, lsn in positions.items() if lsn is not None}
-
-
-async def _read_slot(connection: psycopg.AsyncConnection[TupleRow], name: str) -> str | None:
-    kind, lsn, _ = (await fetch(connection, SQL("READ_REPLICATION_SLOT {}").format(Identifier(name))))[0][:3]
-    lsn_text = lsn.decode() if isinstance(lsn, bytes) else lsn
-    return None if kind is None or lsn_text is None else str(lsn_text)

@@ -108,14 +108,9 @@ class ApiRequest(GroupRequest):
         return status
 
 
-def warn_of_switchover(status: GroupStatus) -> bool:
-    """Print the group's warnings, and return whether a switchover would lose writes."""
+def warn_of_switchover(status: GroupStatus) -> None:
     for warning in status.warnings:
         echo_stderr(f"warning: {warning}")
-    if status.sentinels and status.switchover_loses_writes is None:
-        echo_stderr("warning: a switchover loses about 10 s of acknowledged writes, because the agent is too old to pause them. Upgrade it")
-        return True
-    return bool(status.switchover_loses_writes)
 
 
 def group_status(client: ApiClient, group: str) -> GroupStatus:

@@ -366,11 +366,7 @@ class Context:
         """Return whether the local data may be the only copy of some writes, so that a start must not apply other WAL."""
         if self.record is None or not self.engine.has_data:
             return False
-        if divergence.pending_overrides(self.view, self.record) or divergence.predates_a_loss(self.view, self.record, self.engine):
-            return True
-        may_lose_writes_next = self.was_released and not self.record.protects_commits and has_durable_data(self.engine)
-        holds = self.group.holds_diverged or (self.group.holds_lost_writes and may_lose_writes_next)
-        return holds and (divergence.was_primary(self.view.service) or self.diverged is not None)
+        return divergence.may_be_held(self.view, self.record, self.engine, is_held=self.diverged is not None)
 
     @once
     def recovery(self) -> OpenOrder | None:
@@ -701,7 +697,7 @@ class Context:
     def is_ready_successor(self, name: str) -> bool:
         """Return whether a planned change of leader to this candidate may begin now."""
         is_ready = not self.awaits_tests and name not in self.unfit and candidate.knows_the_timeline(self.view, self.engine, name)
-        return is_ready and candidate.is_ready_for_switchover(self.view, name)
+        return is_ready and candidate.is_ready_for_switchover(self.view, name) and fitness.switchover_loss(self.view, name) is None
 
     # -------------------------------------------------------------- following the leader
 

@@ -12,6 +12,10 @@ MAX_PUBLISHED = 12
 """The most findings of one source in a heartbeat."""
 WRONG_ROUTE = "wrong_route"
 GROUPS_APART = "groups_apart"
+SENTINEL_LOSS = "switchover_loses_writes"
+LOGGED_TABLES = "logged_tables"
+PLANNED_LOSSES = frozenset({LOGGED_TABLES, "logical_slots", "physical_slots"})
+"""The preconditions whose failure means that a change of the leader loses something, however well it goes."""
 
 
 class FindingState(StrEnum):
@@ -54,7 +58,7 @@ class Finding:
     since_wall_s: float = 0.0
     """When it was first seen in this state, by the clock of `node`, or 0 if that is unknown."""
     member: str = ""
-    """The member that would fail as the leader because of it, if any."""
+    """The member that would fail as the leader because of it, or that cannot gain or give up that role without a loss, if any."""
     source: str = Source.PRECONDITION.value
     is_pending: bool = False
     """It is unknown and critical, and has yet to pass: it is in a grace period, awaits its first test, or has failed before."""
@@ -81,6 +85,10 @@ class Finding:
     def is_warning(self) -> bool:
         return self.state == FindingState.FAILED and self.severity == Severity.WARNING
 
+    def forbids_change(self, leader: str | None, successor: str) -> bool:
+        """Return whether a planned change between these members would lose rows or a slot, and no operator has accepted that."""
+        return self.is_warning and self.name in PLANNED_LOSSES and bool(self.member) and self.member in (leader, successor)
+
     @property
     def problem(self) -> str:
         """The failure and its consequence."""
@@ -93,7 +101,9 @@ class Finding:
 
     @property
     def refusal(self) -> str:
-        """Why a planned change of leader to `member` is refused."""
+        """Why a planned change of leader is refused."""
+        if self.name in PLANNED_LOSSES:
+            return f"{self.line}. Or, to accept the loss, add {{name: {self.name}}} to preconditions.accept on every member, and reload"
         return f"{self.member} is not fit to lead [{self.name}]: {self.line}"
 
     @property

@@ -10,6 +10,8 @@ ALERTMANAGER_ACCESS = "alertmanager_access"
 CHANNEL_DELIVERY = "channel_delivery"
 VIP_LINK = "vip_link"
 """The only precondition whose failure makes a leader hand over."""
+COLLATIONS = "postgres_collations"
+"""The only precondition whose failure makes a member ineligible."""
 CLIENT_CONNECTION = "client_connection"
 CLIENT_ROUTE = "client_route"
 

@@ -297,6 +297,14 @@ class HasInventory(Protocol):
         """Refresh the inventory that it reports, and return it, or None if it is unknown."""
 
 
+@runtime_checkable
+class CopiesSlots(Protocol):
+    """Optional: a standby that keeps copies of the primary's replication slots."""
+
+    async def uncopied_slots(self, *, refresh: bool) -> tuple[str, ...] | None:
+        """Return the slots of which it has no usable copy, or None if that is unknown. With `refresh`, copy them first."""
+
+
 RuntimeChanges = Mapping[str, str | None]
 """The value of each setting, user or module that has been changed at run time, or None if it was removed. Values may be secret."""
 

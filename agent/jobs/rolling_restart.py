@@ -80,6 +80,8 @@ class RollingRestart(RestartSteps[RollingRestartParameters, RollingRestartResult
             undo = (resume,)
             selected = [*members]
         elif leader in selected:
+            if group.switchover_loss:
+                raise JobRefused(group.switchover_loss)
             steps += _leader_steps(leader, members[leader], is_demoted=group.engine == "redis")
         steps.append(Step("verify", "verify that no member needs a restart", Placement.ANY, STEP_TIMEOUT_S))
         lines = tuple(step.title for step in steps if step.name in ("restart", "switch_over", "restart_primary"))

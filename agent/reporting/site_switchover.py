@@ -35,8 +35,9 @@ def switchover_plan(status: GroupStatus, recovery: PlanStatus, site_nodes: set[s
     if is_order and not recovery.refusal and recovery.loss is not None:
         return _refused(recovery, f"a switchover must lose nothing, but {recovery.loss.sentence}. See: quorate status")
     node = next((candidate for candidate in status.heirs if candidate in site_nodes and not is_order), recovery.node)
-    if failure := next((finding for finding in status.findings if finding.defeats_failover and node and finding.member == node), None):
-        return _refused(recovery, failure.refusal)
+    for finding in status.findings if node else ():
+        if (finding.defeats_failover and finding.member == node) or finding.forbids_change(status.leader, node):
+            return _refused(recovery, finding.refusal)
     target = next((member for member in status.members if member.name == node), None)
     if target is not None and (obstacle := target.switchover_obstacle or _lag_obstacle(status, target)):
         return _refused(recovery, obstacle)

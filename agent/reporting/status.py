@@ -15,7 +15,7 @@ from typing import Annotated
 
 from pydantic import BeforeValidator, TypeAdapter, ValidationError
 
-from agent.decision.findings import Finding
+from agent.decision.findings import SENTINEL_LOSS, Finding
 from agent.decision.group import FenceLayer
 from agent.decision.operator.order import DataLoss, Divergence
 from agent.decision.view import EndpointView, RebuildProgress, ServiceState, VipState
@@ -574,6 +574,13 @@ class GroupStatus:
     """None for a Sentinel group, or if an older agent answered."""
     in_container: bool = False
     """Whether the advice is worded for containers, because this node's agent runs in one."""
+
+    @property
+    def switchover_loss(self) -> str:
+        """Why a planned change of leader to the first candidate is refused because it would lose something, or an empty string."""
+        heir = next(iter(self.heirs), "")
+        losses = (entry for entry in self.findings if entry.name == SENTINEL_LOSS or entry.forbids_change(self.leader, heir))
+        return next((entry.line if entry.name == SENTINEL_LOSS else entry.refusal for entry in losses), "")
 
     @property
     def lost_site(self) -> SiteStatus | None:

@@ -9,8 +9,8 @@ from dataclasses import replace
 from random import Random
 
 from agent.decision.election.fitness import planned_change
-from agent.decision.findings import Finding, FindingState
-from agent.decision.preconditions import VIP_LINK, PreconditionReport
+from agent.decision.findings import PLANNED_LOSSES, Finding, FindingState
+from agent.decision.preconditions import COLLATIONS, VIP_LINK, PreconditionReport
 from agent.decision.severity import Severity
 from agent.simulation import faults
 from agent.simulation.host import Host
@@ -25,20 +25,20 @@ SETTINGS = "same_settings"
 
 def fail_precondition(world: World, host: Host, _: FaultEvent) -> None:
     """Make a member unfit."""
-    _fail(world, host, PORT)
+    fail(world, host, PORT)
 
 
 def differ(world: World, host: Host, _: FaultEvent) -> None:
     """Give a member a harmless difference from the leader."""
-    _fail(world, host, SETTINGS)
+    fail(world, host, SETTINGS)
 
 
 def lose_vip_link(world: World, host: Host, fault: FaultEvent) -> None:
-    _fail(world, host, VIP_LINK)
+    fail(world, host, VIP_LINK)
     world.after(fault.length_s, lambda: host.failed_preconditions.discard(VIP_LINK))
 
 
-def _fail(world: World, host: Host, name: str) -> None:
+def fail(world: World, host: Host, name: str) -> None:
     host.failed_preconditions.add(name)
     if not world.tests_preconditions:
         world.tests_preconditions = True
@@ -53,7 +53,8 @@ def _run_tests(world: World) -> None:
                     name,
                     host.name,
                     FindingState.FAILED.value,
-                    (Severity.WARNING if name == SETTINGS else Severity.CRITICAL).value,
+                    (Severity.WARNING if name in (SETTINGS, *PLANNED_LOSSES) else Severity.CRITICAL).value,
+                    subject="2.41" if name == COLLATIONS else "",
                     member=host.name,
                 )
                 for name in sorted(host.failed_preconditions)

@@ -46,6 +46,7 @@ def instance_of(server: PostgresServer, node: str, *, config_inside: bool = Fals
         config_file=None if config_inside else server.config_file,
         bin_dir=server.bin_dir,
         os_user=server.os_user,
+        monitor=Login("quorate", PASSWORDS["quorate"]),
         replication=Login("replicator", PASSWORDS["replicator"]),
         rewind=Login("quorate_rewind", PASSWORDS["quorate_rewind"]),
         **LONG_TIMEOUTS,

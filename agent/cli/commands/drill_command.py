@@ -10,7 +10,7 @@ import typer
 
 from agent.cli.errors import Refused
 from agent.cli.job_progress import JobCommand, client_for
-from agent.cli.operator_requests import DetachOption, ReasonOption, YesOption, confirm, group_status, warn_of_switchover
+from agent.cli.operator_requests import DetachOption, ReasonOption, YesOption, confirm
 from agent.cli.options import ClientOptions, GroupOrAllArgument, client_command, reject_with_site
 from agent.cli.site_drill import SiteDrill
 from agent.toolkit.errors import UsageError
@@ -81,21 +81,15 @@ def drill(
     if dry_run:
         command.dry_run()
         return
-    if section.has_external_failover:
-        may_lose_writes = warn_of_switchover(group_status(command.client, group))
-    else:
-        may_lose_writes = kind is Drill.KILL and section.engine != "service" and section.replication != "sync"
     if kind in (Drill.SWITCHOVER, Drill.KILL) and not yes:
-        _confirm(
-            command, kind, "unlogged tables are emptied" * (section.engine == "postgres"), "recent writes can be lost" * may_lose_writes
-        )
+        _confirm(command, kind, may_lose_writes=kind is Drill.KILL and section.engine != "service" and section.replication != "sync")
     command.run(reason, detach=detach)
 
 
-def _confirm(command: JobCommand, kind: Drill, *side_effects: str) -> None:
+def _confirm(command: JobCommand, kind: Drill, *, may_lose_writes: bool) -> None:
     if refusal := command.plan().refusal:
         raise Refused(refusal)
-    warning = "; ".join(filter(None, ("clients are disconnected", *side_effects)))
+    warning = "clients are disconnected" + "; recent writes can be lost" * may_lose_writes
     if not sys.stdin.isatty():
         raise Refused(f"this drill interrupts {command.subject} ({warning}). To run it without a terminal, add --yes")
     action = "Kill the leader's service" if kind is Drill.KILL else "Switch over to another member"

@@ -136,8 +136,7 @@ def _execute(
             for site in status.sites:
                 if node in site.nodes and site.coordinator_up is not None and not site.is_active:
                     raise Refused(f"{node} is in the standby site. Use `quorate switchover {group} --site {site.name}`")
-            if warn_of_switchover(status) and question:
-                question += " Acknowledged writes WILL BE LOST."
+            warn_of_switchover(status)
     if question and sys.stdin.isatty() and not confirm(question):
         raise Refused("cancelled")
     has_routing = bool(configuration.groups[group].follows_leader)

@@ -118,7 +118,7 @@ class Postgres(Instance):
     rewind: Login | None = None
     """Credentials with which pg_rewind connects to the primary. Default: the `admin` user, over the network."""
     keep_slots: tuple[Annotated[str, Field(pattern=r"^[a-z0-9_]{1,63}$")], ...] = ()
-    """Physical replication slots of servers outside the group. They are kept on every member so that they survive a failover."""
+    """Physical replication slots that the primary creates if they are missing. Every physical slot survives a failover."""
     logical_slots: Literal["ignore", "failover"] = "ignore"
     """failover: logical slots with the option `failover` survive a failover. Needs Postgres 17 or later, and `durability: sync`."""
     parameters: Annotated[dict[str, str | int | bool], Field(max_length=400)] = Field(default={})

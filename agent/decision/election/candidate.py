@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from agent.decision.election.confirmed_writes import doubt_about
-from agent.decision.election.fitness import differs, has_vip_link, unfit_members
+from agent.decision.election.fitness import collation_mismatch, differs, has_vip_link, unfit_members
 from agent.decision.election.quorum import is_fresh
 from agent.decision.engine_contract import Engine
 from agent.decision.group import Candidacy, GroupSpec
@@ -333,8 +333,8 @@ def _objection(
         return Objection(ObjectionKind.TERMS, mismatch)
     if not _satisfies_durability(name, record):
         return Objection(ObjectionKind.SYNC_SET, "not a synchronous standby")
-    if divergence_text := engine.divergence(member, record):
-        return Objection(ObjectionKind.HISTORY, divergence_text)
+    if unusable := engine.divergence(member, record) or collation_mismatch(member, members.get(record.holder)):
+        return Objection(ObjectionKind.HISTORY, unusable)
     return Objection(ObjectionKind.PROBLEM, member.problem) if member.problem else None
 
 
@@ -362,7 +362,7 @@ def forced_failover_objection(
 
     A forced failover accepts data of unknown age, but not a diverged history.
     """
-    member = replace(members[name], problem="", outdated_data="", is_delayed=False)
+    member = replace(members[name], problem="", outdated_data="", is_delayed=False, preconditions=None)
     has_unknown_age = member.position is not None and member.position.timeline == 0
     record = replace(record, sync_set=None, promotions=() if has_unknown_age else record.promotions)
     candidacy = Candidacy(is_in_standby_site=group.members[name].is_in_standby_site)

@@ -1,7 +1,7 @@
 """Derives from the published preconditions which members would fail as the leader. Pure.
 
-An unfit member is still eligible. It is only ranked after the others, and refused as the successor in a planned change of leader. A
-member that merely differs from the leader is ranked after those with the same data.
+An unfit member is still eligible, unless it would return wrong results. It is ranked after the others, and refused as the successor in a
+planned change of leader. A member that merely differs from the leader is ranked after those with the same data.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ from collections.abc import Mapping
 
 from agent.decision.election.quorum import is_fresh
 from agent.decision.findings import Finding
+from agent.decision.preconditions import COLLATIONS
 from agent.decision.view import IntentKind, MemberView, View
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
@@ -27,6 +28,33 @@ def unfit_members(members: Mapping[str, MemberView], renew_s: float, now: Instan
         for finding in reversed(reporter.preconditions.findings)
         if finding.member and finding.defeats_failover
     }
+
+
+def planned_loss(view: View, leader: str, successor: str) -> Finding | None:
+    """Return what a planned change between these members would lose, by their own reports."""
+    reports = (view.members[name].preconditions for name in (leader, successor) if name in view.members)
+    findings = (finding for report in reports if report is not None for finding in report.findings)
+    return next((finding for finding in findings if finding.forbids_change(leader, successor)), None)
+
+
+def switchover_loss(view: View, successor: str) -> Finding | None:
+    """Return what this leader's switchover to `successor` would lose. A host's shutdown cannot be refused for that."""
+    return None if view.shutdown_since is not None else planned_loss(view, view.node, successor)
+
+
+def collation_mismatch(member: MemberView, leader: MemberView | None) -> str:
+    """Return a message if the member has collation versions that the leader is not known to share, and otherwise an empty string.
+
+    A failure counts before it is confirmed, because a member may have just booted into an upgraded system.
+    """
+
+    def mismatches(reporter: MemberView | None) -> list[Finding]:
+        findings = () if reporter is None or reporter.preconditions is None else reporter.preconditions.findings
+        return [finding for finding in findings if finding.name == COLLATIONS and finding.subject]
+
+    shared = {finding.subject for finding in mismatches(leader)}
+    is_apart = any((finding.degrades or finding.is_pending) and finding.subject not in shared for finding in mismatches(member))
+    return "its collation versions differ from the last leader's, so queries could miss rows" if is_apart else ""
 
 
 def differs(member: MemberView) -> bool:

@@ -11,7 +11,7 @@ from agent.decision.election.candidate import (
     needs_only_sync_set,
     switchover_obstacle,
 )
-from agent.decision.election.fitness import late_testers
+from agent.decision.election.fitness import late_testers, switchover_loss
 from agent.decision.election.quorum import FRESH_PERIODS
 from agent.decision.operator import handover_loss
 from agent.decision.resume import resume_refusal
@@ -141,7 +141,7 @@ def _passing_obstacle(ctx: Context, intent: Intent) -> str:
     for name, member in sorted(ctx.view.members.items()):
         if intent.node not in (None, name) or not (joins_the_sync_set or name in ctx.forecast_ranking.order):
             continue
-        if name in ctx.unfit:
+        if name in ctx.unfit or switchover_loss(ctx.view, name) is not None:
             continue
         if not knows_the_timeline(ctx.view, ctx.engine, name):
             return f"{name} has not replicated from {ctx.view.node} since its promotion. See: quorate status {ctx.group.name}"
@@ -172,6 +172,8 @@ def _no_target_text(ctx: Context, intent: Intent) -> str:
     successors = ctx.forecast_ranking.order if intent.node is None else (intent.node,)
     if unfit := next((name for name in successors if name in ctx.unfit), None):
         return ctx.unfit[unfit].refusal
+    if loss := next(filter(None, (switchover_loss(ctx.view, name) for name in successors)), None):
+        return loss.refusal
     if intent.node is not None:
         objection = ctx.forecast_ranking.objections.get(intent.node)
         if objection is not None and objection.kind is ObjectionKind.SYNC_SET:

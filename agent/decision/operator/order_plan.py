@@ -14,6 +14,7 @@ from agent.decision import sites
 from agent.decision.command import RejoinMode
 from agent.decision.context import Context
 from agent.decision.election.candidate import switchover_obstacle
+from agent.decision.election.fitness import planned_loss
 from agent.decision.lease import LeaseState, Position
 from agent.decision.operator import order_checks
 from agent.decision.operator.order import DataLoss, Order, OrderKind, OrderRequest, Refusal
@@ -233,7 +234,8 @@ def _unneeded_recovery_refusal(ctx: Context, request: OrderRequest) -> Refusal |
     if ctx.view.standby_site is not None and primary.name not in record.voters:  # each site has a lease
         return None
     if primary.name not in ctx.group.voters and not record.paused:  # a planned move
-        obstacle = switchover_obstacle(primary.logical_slots, ctx.view.members[request.node])
+        loss = planned_loss(ctx.view, primary.name, request.node)
+        obstacle = switchover_obstacle(primary.logical_slots, ctx.view.members[request.node]) if loss is None else loss.refusal
         return Refusal(obstacle) if obstacle else None
     alternative = f"quorate resume {name}" if record.paused else f"quorate switchover {name} --to {request.node}"
     is_leader = primary.name == request.node and not record.paused

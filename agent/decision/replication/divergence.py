@@ -105,6 +105,15 @@ def predates_a_loss(view: View, record: LeaseRecord, engine: Engine) -> bool:
     return record.holder != view.node and position.timeline < lossless_since(record)
 
 
+def may_be_held(view: View, record: LeaseRecord, engine: Engine, *, is_held: bool) -> bool:
+    """Return whether the local data may have to be kept, once it has been started and compared with the next leader's."""
+    if pending_overrides(view, record) or predates_a_loss(view, record, engine):
+        return True
+    may_lose_writes_next = record.state is LeaseState.VACATED and not record.protects_commits and has_durable_data(engine)
+    holds = view.group.holds_diverged or (view.group.holds_lost_writes and may_lose_writes_next)
+    return holds and (was_primary(view.service) or is_held)
+
+
 def reason_to_hold(view: View, record: LeaseRecord, engine: Engine) -> Divergence | None:
     """Return why the local service must not follow the leader, be rewound or be elected, or None if it may.
 

@@ -201,6 +201,11 @@ class PostgresAdapter:
         await self._inspection.refresh_inventory()
         return self._inspection.inventory
 
+    async def uncopied_slots(self, *, refresh: bool) -> tuple[str, ...] | None:
+        if refresh:
+            await self._inspection.refresh_slot_copies()
+        return self._inspection.uncopied_slots
+
     async def restart_primary(self, holding_clients: AbstractAsyncContextManager[None]) -> None:
         session = PostgresSession(self._instance)
         await self.flush()

@@ -85,6 +85,11 @@ WHERE pg_ts_dict.oid >= 16384 AND name = 'SHAREDIR' AND file IS NOT NULL
 ORDER BY 1 LIMIT 100
 """
 """Using a dictionary would load its library, and can take seconds."""
+_UNLOGGED_QUERY = """
+SELECT oid::regclass::text FROM pg_class
+WHERE CASE WHEN (relpersistence, relkind) = ('u', 'r') THEN (pg_stat_file(pg_relation_filepath(oid), true)).size > 0 END ORDER BY 1 LIMIT 10
+"""
+"""pg_relation_size would wait for a lock on the table."""
 _MISSING_LIBRARIES_QUERY = """
 SELECT library FROM unnest(%s::text[]) AS library WHERE NOT EXISTS (
     SELECT FROM unnest(string_to_array('$libdir:' || current_setting('dynamic_library_path'), ':')) AS directory,
@@ -115,6 +120,8 @@ class Database:
     untested_reason: str = ""
     missing_data: tuple[str, ...] = ()
     """The time zones and dictionary files that it uses and this host lacks."""
+    unlogged_tables: tuple[str, ...] = ()
+    """Some of its unlogged tables that are not empty."""
 
 
 class Databases:
@@ -206,7 +213,9 @@ async def _read(connection: Connection) -> Database:
         if recorded not in (None, actual)
     ]
     names = tuple(library.removeprefix("$libdir/") for library in libraries)
-    return Database(names, tuple(map(tuple, extensions)), tuple(mismatches), missing_data=await _missing_data(connection))
+    unlogged = tuple(clean(table) for (table,) in await fetch(connection, _UNLOGGED_QUERY))
+    missing_data = await _missing_data(connection)
+    return Database(names, tuple(map(tuple, extensions)), tuple(mismatches), missing_data=missing_data, unlogged_tables=unlogged)
 
 
 async def _missing_data(connection: Connection) -> tuple[str, ...]:

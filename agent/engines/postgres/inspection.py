@@ -22,7 +22,7 @@ from actions.postgres.files import renew_passfile
 from actions.postgres.instance import PostgresInstance, Upstream
 from actions.postgres.offline import read_setting
 from actions.postgres.session import PostgresSession, error_summary
-from actions.postgres.slots import drop_slots_of_former_members, maintain_kept_slots
+from actions.postgres.slots import claim_slots, copy_slots, drop_slots_of_former_members
 from agent.decision.findings import MAX_PUBLISHED, STARTING, Finding, Source, fault
 from agent.decision.view import Inventory, ServiceState, ServiceView
 from agent.engines.postgres.commit_settings import CommitSettings
@@ -82,6 +82,9 @@ class Inspection:
         """When the server was seen to start or to reload its configuration, if the inventory has not been read since."""
         self.inventory: Inventory | None = None
         self.archived_timeline = 0
+        self._copying_slots = asyncio.Lock()
+        self.uncopied_slots: tuple[str, ...] | None = None
+        """The primary's physical slots of which this standby has no usable copy."""
 
     def start(self) -> list[asyncio.Task[None]]:
         return [repeat(partial(self._examine, name), f"examine Postgres ({name})", due) for name, due in self._due.items()]
@@ -94,6 +97,8 @@ class Inspection:
         if view.state is not self._view.state and not (view.state in RESPONDING and self._view.state in RESPONDING):
             for due in self._due.values():
                 due.set()
+        if view.receiving and (not self._view.receiving or view.upstream != self._view.upstream):
+            self._due["kept_slots"].set()
         if view.state in (ServiceState.DOWN, ServiceState.STARTING):
             self.inventory = None  # a restart applies the pending settings
         now = SystemClock().now()
@@ -144,21 +149,29 @@ class Inspection:
         return []
 
     async def _keep_slots(self, facts: PostgresFacts) -> list[Finding]:
-        """Drop the slots of former members, and synchronise those in `keep_slots`. A missing slot retains no WAL for its consumer."""
-        kept_slots = self._instance.kept_slots
-        upstream = self._upstreams.get(self._view.upstream or "") if facts.in_recovery else None
-        if facts.in_recovery and (not kept_slots or upstream is None):
+        """Maintain the slots of a primary, or a standby's copies. The precondition `physical_slots` reports a missing copy."""
+        if facts.in_recovery:
+            await self.refresh_slot_copies()
             return []
-        try:
-            async with PostgresSession(self._instance) as session:
-                if not facts.in_recovery:
-                    await drop_slots_of_former_members(session, (self._instance.node, *self._upstreams))
-                if kept_slots:
-                    await maintain_kept_slots(self._instance, session, upstream)
-        except (ActionError, psycopg.Error) as error:
-            sentence = f"cannot synchronise the replication slots in keep_slots ({', '.join(kept_slots)}) with the primary"
-            return [_fault("slots_not_kept", f"{sentence}: {error_summary(error)}")]
+        self.uncopied_slots = ()
+        async with PostgresSession(self._instance) as session:
+            await drop_slots_of_former_members(session, (self._instance.node, *self._upstreams))
+            try:
+                await claim_slots(self._instance, session)
+            except (OSError, psycopg.Error) as error:
+                return [_fault("slots_not_kept", f"cannot maintain the physical replication slots: {error_summary(error)}")]
         return []
+
+    async def refresh_slot_copies(self) -> None:
+        """Copy the upstream's slots now. Without one, or after a failure, `uncopied_slots` is unknown."""
+        async with self._copying_slots:
+            upstream = self._upstreams.get(self._view.upstream or "")
+            uncopied = None
+            if upstream is not None and self._view.receiving:
+                with contextlib.suppress(ActionError, OSError, psycopg.Error):
+                    async with PostgresSession(self._instance) as session:
+                        uncopied = await copy_slots(self._instance, session, upstream)
+            self.uncopied_slots = uncopied
 
     async def _check_maintenance(self, facts: PostgresFacts) -> list[Finding]:
         settings_warning = await self._settings.warning()

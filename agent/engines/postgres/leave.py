@@ -7,7 +7,6 @@ from dataclasses import replace
 from actions.base import ActionError, Guard
 from actions.postgres import logical_slots
 from actions.postgres.files import is_sealed
-from actions.postgres.instance import PostgresInstance
 from actions.postgres.session import PostgresSession, as_action_error
 from actions.postgres.settings import change_settings, read_recovery_status
 from actions.postgres.slots import drop_kept_slots
@@ -32,8 +31,8 @@ async def hand_back(configuration: Configuration, group: str, node: str) -> str:
             if (await read_recovery_status(session)).in_recovery:
                 await change_settings(instance, session, {"synchronous_standby_names": ""})  # left over from when it was the primary
                 await logical_slots.remove_settings(instance, session)
-                await drop_kept_slots(instance, session)
-                await _require_slots_dropped(instance, session)
+                for slot in await drop_kept_slots(instance, session):
+                    raise ActionError(f"replication slot {slot} could not be dropped, and would retain WAL. Drop it, then retry")
                 if not await _is_streaming(session):
                     return "a standby that is NOT replicating. If you keep it, check the primary and this server's log"
                 login = f", with the password in {instance.passfile}" if instance.replication.password else ""
@@ -45,12 +44,6 @@ async def hand_back(configuration: Configuration, group: str, node: str) -> str:
             await SetSyncNames(instance, session, ()).apply(Guard())
             await logical_slots.remove_settings(instance, session)
     return "the primary: commits no longer wait for a standby (synchronous_standby_names is empty in postgresql.auto.conf)"
-
-
-async def _require_slots_dropped(instance: PostgresInstance, session: PostgresSession) -> None:
-    idle = "SELECT slot_name FROM pg_replication_slots WHERE NOT active AND slot_name = ANY(%s)"
-    for (slot,) in await session.rows(idle, (list(instance.kept_slots),)):
-        raise ActionError(f"replication slot {slot} could not be dropped, and would retain WAL. Drop it, then retry")
 
 
 async def _is_streaming(session: PostgresSession) -> bool:

@@ -37,6 +37,7 @@ def instance_and_upstreams(configuration: Configuration, group: str, node: str) 
         os_user=settings.os_user,
         database=settings.database,
         admin=login_of(settings.admin),
+        monitor=login_of(settings.monitor),
         replication=login_of(settings.replication),
         rewind=None if settings.rewind is None else login_of(settings.rewind),
         tls={} if settings.tls is None else settings.tls.parameters,

@@ -15,6 +15,7 @@ from actions.postgres.instance import PostgresInstance, Upstream
 from actions.postgres.member_slots import drop_oversized_slots, reserve_wal
 from actions.postgres.replication import drop_abandoned_slots
 from actions.postgres.session import PostgresSession
+from actions.postgres.slots import limit_slots
 from actions.postgres.sync_names import CommitWaits
 from agent.decision.view import ServiceState, ServiceView
 from agent.toolkit.clock import Clock
@@ -98,6 +99,7 @@ class Upkeep:
                     await self._request_checkpoint()
             await self._renew_certificates()
             free_bytes = await self._free_wal_bytes()
+            await limit_slots(self.session, free_bytes)
             if await drop_oversized_slots(self.session, free_bytes, self._data_bytes() or free_bytes):
                 await self._request_checkpoint()  # which frees the space
         finally:
@@ -118,8 +120,10 @@ class Upkeep:
             await drop_abandoned_slots(self.session)
         upstream = self._upstreams.get(self._view.upstream or "")
         others = [node for node in self._upstreams if node != self._view.upstream]
+        free_bytes = await self._free_wal_bytes()
+        await limit_slots(self.session, free_bytes)
         if upstream is not None and others:
-            await reserve_wal(self._instance, self.session, upstream, others, await self._free_wal_bytes())
+            await reserve_wal(self._instance, self.session, upstream, others, free_bytes)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(RELOAD_TIMEOUT_S):
                 await self._commit_waits.wait_until_enabled(self.session)

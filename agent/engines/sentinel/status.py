@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
-from agent.decision.findings import Finding, Source, warning
+from agent.decision.findings import SENTINEL_LOSS, Finding, Source, warning
 from agent.decision.view import EndpointView, RedisAccess, ServiceState, VipState, VipView
 from agent.engines.sentinel.rules import PollOutcome, RedisView, SentinelView, Verdict, newest_view, rank_members
 from agent.reporting.explanation import Explanation, RuleHeld
@@ -85,8 +85,8 @@ def status_of(
 
 def _warnings(snapshot: SentinelSnapshot) -> Iterator[Finding]:
     if snapshot.switchover_loss:
-        sentence = f"a switchover loses about 10 s of acknowledged writes, because {snapshot.switchover_loss}"
-        yield warning(Source.GROUP, "switchover_loses_writes", sentence, node=snapshot.node)
+        sentence = f"a switchover would lose about 10 s of acknowledged writes, and is refused, because {snapshot.switchover_loss}"
+        yield warning(Source.GROUP, SENTINEL_LOSS, sentence, node=snapshot.node)
 
 
 def access_of(snapshot: SentinelSnapshot) -> dict[str, RedisAccess]:

@@ -73,7 +73,6 @@ class Switchover:
         self._old_master = old_master
         self._old_name = group.verdict.leader
         self._clock = clock
-        self._loss = ""
         self._paused_at: Instant | None = None
         self._position: StreamPosition | None = None
         """The position of the last write before the pause."""
@@ -83,13 +82,10 @@ class Switchover:
 
         Raises CoordinationRefused if no failover was started, in which case the master is unchanged.
         """
-        was_announced = bool(self._servers.switchover_loss.get(self._old_master))
-        self._loss = await self._servers.check_switchover(self._old_master)
-        if self._loss and not was_announced:
-            raise CoordinationRefused(f"the switchover would lose writes, because {self._loss}. To accept the loss, request it again")
+        if loss := await self._servers.check_switchover(self._old_master):
+            raise CoordinationRefused(f"the switchover would lose writes, because {loss}. Or, to accept that, send SENTINEL FAILOVER")
         try:
-            if not self._loss:
-                await self._pause()
+            await self._pause()
             usable = tuple(
                 view.name for view in self._group.views if view.master == self._old_master and not view.is_tilted and not view.problem
             )
@@ -142,8 +138,6 @@ class Switchover:
         if not new_master:
             raise ActionError(f"{self._old_name} is still the primary after {SWITCHOVER_TIMEOUT_S:g} s. See the logs of the Sentinels")
         result = f"{self._group.verdict.leader or new_master} is now the primary"
-        if self._loss:
-            return f"{result}. The writes that {self._old_name} accepts for about 10 s more are lost, because {self._loss}"
         try:
             await self._complete(new_master)
         except ActionError as error:

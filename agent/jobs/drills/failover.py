@@ -109,7 +109,6 @@ class FailoverDrill(JobKind[Parameters, Results]):
             guards=tuple(guard.name for guard in guard_results),
             notes=self._untested_notes(),
         )
-        lines += _loss_warnings(group)
         lines += tuple(f"{number}. {step.title}" for number, step in enumerate(steps, start=1))
         return Plan(steps, results, lines=lines, turn="failover-drill", is_disruptive=True)
 
@@ -275,7 +274,7 @@ class FailoverDrill(JobKind[Parameters, Results]):
         except ActionError as error:
             read_back_error = f"the data loss is unknown, because the client could not read its writes back: {error}"
         context.record(results)
-        context.conclude(self._summary(results), (*verdict.report(results), *_loss_warnings(group)))
+        context.conclude(self._summary(results), verdict.report(results))
         if failures := verdict.failures(results):
             raise JobFailed("; ".join(failures))
         if not self.is_kill and results.visit is None and results.new_leader == results.old_leader:
@@ -377,14 +376,6 @@ class KillDrill(FailoverDrill):
         if service is None or service.data_dir is None:
             return None
         return Target(str(service.data_dir), service.owner_uid, 0.0, kind=service.guarded_as.value)
-
-
-def _loss_warnings(group: GroupStatus | None) -> tuple[str, ...]:
-    """Return the group's warnings if a switchover can lose writes, and otherwise an empty tuple.
-
-    The drill reports them because its own client may lose no writes while clients that connect by other routes do.
-    """
-    return tuple(f"warning: {warning}" for warning in group.warnings) if group is not None and group.switchover_loses_writes else ()
 
 
 async def stop_client(writer_task: asyncio.Task[None]) -> None:

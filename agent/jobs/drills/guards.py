@@ -76,7 +76,9 @@ def refusal(guards: Sequence[Guard]) -> str:
 def _failover_problem(group: GroupStatus) -> str:
     if not group.failover_possible:
         return "; ".join(group.blocking) or "no failover is possible"
-    return next((finding.line for finding in group.findings if finding.defeats_failover and finding.member in ("", *group.heirs[:1])), "")
+    heir = next(iter(group.heirs), "")
+    failures = (finding.line for finding in group.findings if finding.defeats_failover and finding.member in ("", heir))
+    return next(failures, "") or group.switchover_loss
 
 
 def members_problem(group: GroupStatus) -> str:

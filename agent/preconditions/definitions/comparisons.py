@@ -9,9 +9,9 @@ from agent.decision.election.candidate import exclusion_by_settings, has_replay_
 from agent.decision.election.quorum import is_fresh
 from agent.decision.severity import Severity
 from agent.decision.sites import view_for_display
-from agent.decision.view import Inventory, LogicalSlots, MemberView, RedisAccess, View
+from agent.decision.view import Inventory, MemberView, RedisAccess, View
 from agent.preconditions.comparison import Comparison, observation_of
-from agent.preconditions.definition import Context, Observation, Precondition, ResultName, Scope, Test, failed, precondition, unknown
+from agent.preconditions.definition import Context, Observation, Precondition, ResultName, Scope, Test, failed, precondition
 from agent.reporting.differences import Pair, differences
 from agent.reporting.group_status import leadership
 from agent.reporting.inventories import inventories, restart_reason
@@ -71,10 +71,6 @@ def _standbys(context: Context) -> Mapping[str, MemberView]:
     return _roles(context)[1]
 
 
-def _standby_inventories(context: Context) -> Mapping[str, Inventory]:
-    return _compared(context)[2]
-
-
 # ------------------------------------------------------------------ Postgres
 
 
@@ -84,46 +80,6 @@ def replay_backlog(context: Context) -> Iterator[Observation]:
     for name, member in _standbys(context).items():
         if has_replay_backlog(member):
             yield failed(name, f"{name} has {size_text(member.replay_lag_bytes or 0)} of WAL to replay")
-
-
-@_comparison(
-    _standby_inventories,
-    "postgres",
-    consequence="its consumer would have to resynchronise",
-    remedy="From Postgres 17, set `logical_slots: failover` and the slot's option `failover`",
-)
-def logical_slots(context: Context) -> Iterator[Observation]:
-    """Each [logical slot](postgres.md#logical-replication) has a copy on every candidate, and its consumer cannot get ahead of them."""
-    primary, members = _roles(context)
-    _, inventory, others = _compared(context)
-    if primary is None or context.view is None:
-        yield unknown("", "the group has just lost its leader")
-        return
-    state = primary.logical_slots or LogicalSlots()
-    record = context.view.lease.record
-    sync_set = None if record is None else record.sync_set
-    not_awaited = " or ".join(name for name in others if (sync_set is None or name in sync_set) and name not in state.awaited)
-    for slot in inventory.logical_slots:
-        if without_copy := " or ".join(name for name in others if slot not in (members[name].logical_slots or LogicalSlots()).failover):
-            yield failed(slot, f"logical replication slot {slot} is lost if {without_copy} is promoted")
-        elif not_awaited:
-            yield failed(
-                slot,
-                f"synchronized_standby_slots does not hold back the consumer of logical replication slot {slot}",
-                consequence=f"it can skip changes if {not_awaited} is promoted",
-                remedy="Check max_replication_slots" if state.is_managed else "Set `logical_slots: failover`",
-            )
-
-
-@_comparison(
-    _standby_inventories, "postgres", consequence="its consumer could miss WAL", remedy="Add it to keep_slots, or drop it if it is unused"
-)
-def physical_slots(context: Context) -> Iterator[Observation]:
-    """Each physical slot of the primary exists on every candidate."""
-    _, primary, others = _compared(context)
-    for slot in primary.physical_slots:
-        if without := " or ".join(name for name, other in others.items() if slot not in other.physical_slots):
-            yield failed(slot, f"physical replication slot {slot} is lost if {without} is promoted")
 
 
 @_comparison(_inventories, "postgres", consequence="", remedy="")

@@ -14,7 +14,8 @@ from actions.postgres.session import error_summary
 from agent.decision.election.candidate import exclusion_by_settings
 from agent.decision.election.fitness import planned_change
 from agent.decision.election.quorum import is_fresh
-from agent.decision.findings import MAX_PUBLISHED, Finding
+from agent.decision.findings import LOGGED_TABLES, MAX_PUBLISHED, Finding
+from agent.decision.preconditions import COLLATIONS
 from agent.decision.severity import Severity
 from agent.decision.view import View
 from agent.engines.postgres.databases import DICTIONARY_FILE, TIME_ZONE, Databases
@@ -24,7 +25,6 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 from checks.network import join_some
 
 USABLE = "postgres_databases"
-COLLATIONS = "postgres_collations"
 UNLIKE_THE_PRIMARY = "primary"
 INTERVAL_S = 60.0
 FAILING_INTERVAL_S = 10.0
@@ -56,6 +56,10 @@ def _listed(names: Iterable[str]) -> str:
     return join_some(sorted(names))
 
 
+def _may_hand_over(context: Context) -> bool:
+    return context.is_leader and len(context.group.members) > 1
+
+
 def _new_survey(context: Context) -> _Survey:
     return _Survey(Databases(local_postgres(context)))
 
@@ -69,6 +73,12 @@ def _new_survey(context: Context) -> _Survey:
         ResultName(USABLE, "Every database opens on every member, and [what it needs](postgres.md#locales-and-extensions) is installed."),
         ResultName(
             COLLATIONS, "Every member has the [collation versions](postgres.md#collation-versions) that the indexes were built with."
+        ),
+        ResultName(
+            LOGGED_TABLES,
+            "The primary has no rows in [unlogged tables](postgres.md#unlogged-tables). Otherwise a switchover is refused.",
+            _may_hand_over,
+            Severity.WARNING,
         ),
     ),
     rules_out_successor=True,
@@ -94,6 +104,8 @@ async def postgres_databases(context: Context) -> AsyncIterator[Observation]:
         ]
         for observation in assess(faults, view, context.clock.now(), is_current=is_current):
             yield observation
+    for observation in _unlogged_tables(databases) if _may_hand_over(context) else ():
+        yield observation
     if not is_current:
         yield unknown("", f"{context.node} has not examined all databases ({survey.error or 'it is still at work'})")
     if untested := {name: entry.untested_reason for name, entry in databases.known.items() if entry.untested_reason}:
@@ -147,6 +159,14 @@ def _missing_data(databases: Databases, node: str) -> Iterator[Observation]:
         yield failed(subject, sentence, consequence=consequence, remedy="Install the package or the file there")
 
 
+def _unlogged_tables(databases: Databases) -> Iterator[Observation]:
+    """Yield one result for all databases, so that many of them cannot crowd other findings out of the heartbeat."""
+    if tables := [f"{name}.{table}" for name, database in databases.known.items() for table in database.unlogged_tables]:
+        sentence = f"there are rows in unlogged tables ({_listed(tables)})"
+        remedy = "Use ALTER TABLE ... SET LOGGED"
+        yield failed("unlogged", sentence, consequence="a change of the primary empties them", remedy=remedy).named(LOGGED_TABLES)
+
+
 def _within_limit(faults: Iterable[Observation], rest_subject: str) -> Iterator[Observation]:
     """Sum up the faults that a heartbeat has no room for. Members that have the same ones give them the same subject."""
     ordered = sorted((fault.named(USABLE) for fault in faults), key=lambda fault: fault.subject, reverse=True)
@@ -181,11 +201,12 @@ def _faults_of(view: View, member: str) -> Faults:
 
 
 def _examined_candidates(view: View, now: Instant) -> Mapping[str, Faults]:
-    """Return the faults of each other member that may lead, if its list is known to be current and complete."""
+    """Return the faults of each other member that may lead, if its list is complete, and current or the last leader's."""
     return {
         name: _faults_of(view, name)
         for name, member in view.members.items()
-        if name != view.node and name in view.group.members and is_fresh(member, view.group.renew_s, now) and _may_lead(view, name)
+        if name != view.node and name in view.group.members and _may_lead(view, name)
+        if is_fresh(member, view.group.renew_s, now) or (view.lease.record is not None and name == view.lease.record.holder)
         if (report := member.preconditions) is not None and report.tested_wall_s is not None and len(report.findings) < MAX_PUBLISHED
         if not any(entry.name == USABLE and not entry.subject for entry in report.findings)
     }

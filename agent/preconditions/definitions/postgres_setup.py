@@ -34,7 +34,6 @@ FORBIDDEN_SETTINGS = {
 }
 """For each setting, the value that no member may have, its consequence, and a good value."""
 _SUPERUSER = "SELECT current_setting('is_superuser') = 'on'"
-_UNLOGGED = "SELECT count(*) FROM pg_class WHERE relpersistence = 'u' AND relkind = 'r'"
 _SLOTS = """
 SELECT coalesce(json_agg(json_build_array(slot_name, slot_type = 'logical') ORDER BY slot_name), '[]')
 FROM pg_replication_slots AS slot, to_jsonb(slot) AS its
@@ -117,13 +116,6 @@ async def rewindable(context: Context) -> AsyncIterator[Observation]:
         yield failed("", f"neither data checksums nor wal_log_hints is enabled on {context.node}")
 
 
-@_warning(consequence="every failover and switchover empties them", remedy="To keep their contents, use ALTER TABLE ... SET LOGGED")
-async def logged_tables(context: Context) -> AsyncIterator[Observation]:
-    """The agent's `database` has no unlogged tables."""
-    if count := await _value(context, _UNLOGGED):
-        yield failed("", f"database {local_postgres(context).database} has {count} unlogged tables")
-
-
 @_warning(consequence="`logical_slots: failover` has no effect", remedy="Use Postgres 17 or later, with wal_level = logical")
 async def slot_synchronisation(context: Context) -> AsyncIterator[Observation]:
     """With `logical_slots: failover`, the server can synchronise slots."""
@@ -132,18 +124,18 @@ async def slot_synchronisation(context: Context) -> AsyncIterator[Observation]:
 
 
 @_warning(
-    consequence="it will be lost at the first failover",
-    remedy="If a server outside the group uses it, add it to `keep_slots`. If a member does, drop it after bootstrap, or it retains WAL",
+    consequence="it retains WAL on every member for as long as nothing reads it",
+    remedy="If a member uses it, drop it after the bootstrap, because quorate creates its own",
 )
 async def existing_slots(context: Context) -> AsyncIterator[Observation]:
-    """Each replication slot of an existing primary would be kept."""
+    """An existing primary has no replication slot that would be lost or left unused."""
     kept_slots = local_postgres(context).kept_slots
     for name, is_logical in await _value(context, _SLOTS) or ():
         if is_logical:
             remedy = "Only Postgres 17 or later can preserve it, with the slot's option `failover` and `logical_slots: failover`"
-            yield failed(name, f"logical slot {name} is not synchronised", remedy=remedy)
+            yield failed(name, f"logical slot {name} is not synchronised", consequence="the first failover loses it", remedy=remedy)
         elif name not in kept_slots and not name.startswith(SLOT_PREFIX):
-            yield failed(name, f"replication slot {name} is not managed by quorate")
+            yield failed(name, f"replication slot {name} is not one of quorate's")
 
 
 @_warning(consequence="", remedy="")

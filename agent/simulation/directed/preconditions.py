@@ -1,9 +1,13 @@
-"""Directed schedules in which preconditions fail. They choose among the candidates, but neither cause nor prevent a failover."""
+"""Directed schedules in which preconditions fail. They choose among the candidates, and only wrong results prevent a failover."""
 
 from __future__ import annotations
 
+from agent.decision.findings import LOGGED_TABLES
 from agent.decision.group import Durability
+from agent.decision.operator.order import OrderKind
+from agent.decision.preconditions import COLLATIONS
 from agent.decision.view import IntentKind
+from agent.simulation import preconditions
 from agent.simulation.directed.scenario import Scenario, Script
 from agent.simulation.directed.schedule import SPEC_WITH_WITNESS, default_plan, directed
 from agent.simulation.host import Host
@@ -144,3 +148,42 @@ def switchovers_beside_a_differing_standby(scenario: Scenario) -> Script:
         scenario.submit_request(IntentKind.SWITCHOVER, target)
         yield 8.0
         scenario.expect(_leads(scenario, expected), PROGRESS, f"the switchover did not go to {expected.name}")
+
+
+@directed("other-collations", plan=ONE_CANDIDATE)
+def leader_is_lost_beside_a_candidate_that_sorts_differently(scenario: Scenario) -> Script:
+    """The leader's host is lost, and the only candidate has other collation versions. Only an operator promotes it."""
+    yield from scenario.wait_until_stable()
+    holder, candidate, _ = scenario.hosts_by_role()
+    preconditions.fail(scenario.world, candidate, COLLATIONS)
+    yield 2.0
+    holder.power_off()
+    yield 14.0
+    scenario.expect(not scenario.has_other_primary(holder), PROGRESS, "a member that returns wrong results was promoted")
+    scenario.world.operator.follow_advice(10.0, kinds=(OrderKind.FAILOVER,))
+    yield from scenario.expect_other_primary(holder, "the forced failover promoted no member")
+
+
+@directed("same-other-collations", plan=ONE_CANDIDATE)
+def leader_is_lost_beside_a_candidate_with_its_collations(scenario: Scenario) -> Script:
+    """Both members have other collation versions than their indexes. A failover changes nothing about that, and happens."""
+    yield from scenario.wait_until_stable()
+    holder, candidate, _ = scenario.hosts_by_role()
+    for host in (holder, candidate):
+        preconditions.fail(scenario.world, host, COLLATIONS)
+    yield 2.0
+    holder.power_off()
+    yield from scenario.expect_other_primary(holder, "a fault that the leader shared removed the last candidate")
+
+
+@directed("switchover-with-unlogged-rows", plan=ONE_CANDIDATE)
+def switchover_would_empty_unlogged_tables(scenario: Scenario) -> Script:
+    """The primary has rows in unlogged tables. A switchover is refused, but a failover is not."""
+    yield from scenario.wait_until_stable()
+    holder, _, _ = scenario.hosts_by_role()
+    preconditions.fail(scenario.world, holder, LOGGED_TABLES)
+    scenario.submit_request(IntentKind.SWITCHOVER)
+    yield 8.0
+    scenario.expect(_leads(scenario, holder), PROGRESS, "a switchover has lost rows that no operator gave up")
+    scenario.inject_fault("crash_service", holder)
+    yield from scenario.expect_other_primary(holder, "a planned loss has prevented a failover", within_s=6.0)

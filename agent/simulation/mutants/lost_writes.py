@@ -13,7 +13,8 @@ from agent.decision.operator.order import DataLoss
 from agent.decision.replication import divergence, required
 from agent.simulation.losses import NO_SILENT_LOSS, TRUE_LOSS_BOUND
 from agent.simulation.mutants.mutant import mutant
-from agent.simulation.mutants.patching import Patch, always_returns, patch_everywhere
+from agent.simulation.mutants.orders import always_returns
+from agent.simulation.mutants.patching import Patch, patch_all, patch_everywhere
 from agent.simulation.writes import NO_ACKNOWLEDGED_LOSS
 
 
@@ -55,7 +56,8 @@ def local_commits_count_as_replicated() -> Patch:
 def max_lag_never_applies_in_sync() -> Patch:
     """A synchronous standby is promoted beyond max_lag, although commits did not wait for it."""
     original = candidate._lag_objection
-    return patch_everywhere(original, lambda lsn, best_lsn, group, record: original(lsn, best_lsn, group, _protected(record)))
+    ignores_lag = patch_everywhere(original, lambda lsn, best_lsn, group, record: original(lsn, best_lsn, group, _protected(record)))
+    return patch_all(ignores_lag, always_returns(candidate.pending_reload_objection, None))
 
 
 @mutant("no-age-limit-in-sync", violates=NO_ACKNOWLEDGED_LOSS, schedule="local-commits-too-old")

@@ -14,6 +14,7 @@ from agent.decision.lease import LeaseRecord
 from agent.decision.replication import durability
 from agent.decision.view import MemberView
 from agent.simulation.mutants.mutant import mutant
+from agent.simulation.mutants.orders import always_returns
 from agent.simulation.mutants.patching import Patch, patch_everywhere, patch_member
 from agent.toolkit.instant import Instant
 
@@ -102,3 +103,22 @@ def refuses_a_differing_successor() -> Patch:
     return patch_member(
         Context, "is_ready_successor", lambda ctx, name: original(ctx, name) and not fitness.differs(ctx.view.members[name])
     )
+
+
+@mutant("any-collation-is-promoted", violates=PROGRESS_AFTER_HEAL, schedule="other-collations")
+def promotes_a_member_that_sorts_differently() -> Patch:
+    """A member with other collation versions is promoted as a last resort."""
+    return always_returns(fitness.collation_mismatch, "")
+
+
+@mutant("shared-collation-excludes", violates=PROGRESS_AFTER_HEAL, schedule="same-other-collations")
+def excludes_a_member_with_the_leaders_collations() -> Patch:
+    """A member is not eligible although the leader has the same collation versions."""
+    original = fitness.collation_mismatch
+    return patch_everywhere(original, lambda member, _leader: original(member, None))
+
+
+@mutant("planned-loss-is-ignored", violates=PROGRESS_AFTER_HEAL, schedule="switchover-with-unlogged-rows")
+def switchover_ignores_what_it_loses() -> Patch:
+    """A switchover goes ahead although it loses unlogged rows or a slot."""
+    return always_returns(fitness.planned_loss, None)

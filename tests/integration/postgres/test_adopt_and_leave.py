@@ -67,13 +67,11 @@ async def test_config_check_names_each_problem_of_the_server_until_it_is_repaire
         ("logical_slots: failover\n    durability: sync", "slot_synchronisation"),
     ):
         assert [found for found, _ in await problems(f"{KEEP_SLOTS}      {extra}\n")] == [name]
-    pair[0].psql("CREATE UNLOGGED TABLE scratch ()")
     pair[0].psql("ALTER SYSTEM SET hot_standby = off")
     pair[0].psql("ALTER SYSTEM SET full_page_writes = off")
     pair[0].stop()
     pair[0].start()
-    assert await problems(KEEP_SLOTS) == [("replication_settings", "hot_standby"), ("logged_tables", ""), ("durable_settings", "")]
-    pair[0].psql("DROP TABLE scratch")
+    assert await problems(KEEP_SLOTS) == [("replication_settings", "hot_standby"), ("durable_settings", "")]
     pair[0].psql("ALTER SYSTEM RESET ALL")
     pair[0].psql("ALTER SYSTEM SET wal_log_hints = off")
     pair[0].stop()

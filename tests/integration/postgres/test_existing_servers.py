@@ -15,12 +15,12 @@ from actions.postgres.instance import parse_lsn, slot_name, stream_name
 from actions.postgres.lifecycle import EXIT_GRACE_S, Start, Stop
 from actions.postgres.promotion import Promote
 from actions.postgres.replication import Follow, StopReceiving
-from actions.postgres.slots import maintain_kept_slots
+from actions.postgres.slots import claim_slots, copy_slots, limit_slots
 from actions.postgres.sync_names import SetSyncNames
 from agent.decision.view import ServiceState
 from agent.engines.postgres.adapter import PostgresAdapter
 from tests.polling import eventually_async
-from tests.servers.postgres import PostgresServer, oldest_and_newest, require_postgres
+from tests.servers.postgres import PostgresServer, oldest_and_newest
 from tests.servers.postgres_member import Member, member, new_server, standby_of
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]
@@ -147,29 +147,70 @@ def _command_lines(server: PostgresServer) -> list[str]:
     return commands
 
 
-async def test_slot_of_an_external_server_is_kept_and_advanced_on_the_standby(pair: Pair) -> None:
-    a, b = (node.with_settings(kept_slots=("dr_site",)) for node in (pair.a, pair.b))
-    slot_position_sql = "SELECT restart_lsn FROM pg_replication_slots WHERE slot_name = 'dr_site'"
-    await maintain_kept_slots(a.instance, a.session, None)
-    await maintain_kept_slots(b.instance, b.session, a.upstream)
-    assert parse_lsn(b.server.psql(slot_position_sql)) > 0
-    a.server.psql("CREATE TABLE t AS SELECT generate_series(1, 10000)")
-    a.server.psql("SELECT pg_replication_slot_advance('dr_site', pg_current_wal_lsn())")
-    advanced_lsn = parse_lsn(a.server.psql(slot_position_sql))
-    await eventually_async(lambda: parse_lsn(b.server.psql("SELECT pg_last_wal_replay_lsn()")) >= advanced_lsn)
-    await maintain_kept_slots(b.instance, b.session, a.upstream)
-    assert parse_lsn(b.server.psql(slot_position_sql)) == advanced_lsn
-    for node in (a, b):
+SLOT_POSITIONS = "SELECT string_agg(slot_name || '=' || coalesce(restart_lsn::text, ''), ' ' ORDER BY slot_name) FROM pg_replication_slots"
+
+
+async def _write_and_replay(pair: Pair, table: str) -> None:
+    pair.a.server.psql(f"CREATE TABLE {table} AS SELECT generate_series(1, 50000)")
+    end_lsn = parse_lsn(pair.a.server.psql("SELECT pg_current_wal_lsn()"))
+    await eventually_async(lambda: parse_lsn(pair.b.server.psql("SELECT pg_last_wal_replay_lsn()")) >= end_lsn)
+
+
+@pytest.mark.parametrize("pair", VERSIONS, indirect=True)
+async def test_standby_creates_advances_and_drops_its_copies_of_the_primarys_slots(pair: Pair) -> None:
+    a = pair.a
+    b = pair.b
+    outside = f"{SLOT_POSITIONS} WHERE slot_name IN ('barman', 'unreserved')"
+    a.server.psql("SELECT pg_create_physical_replication_slot('barman', true), pg_create_physical_replication_slot('unreserved')")
+    own = b.server.psql("SELECT lsn FROM pg_create_physical_replication_slot('cascade', true)")
+    for table in ("first", "second"):
+        await _write_and_replay(pair, table)
+        a.server.psql("SELECT pg_replication_slot_advance('barman', pg_current_wal_lsn())")
+        await _write_and_replay(pair, f"after_{table}")
+        assert await copy_slots(b.instance, b.session, a.upstream) == ()
+        assert b.server.psql(outside) == a.server.psql(outside)
+    a.server.psql("SELECT pg_drop_replication_slot('barman'), pg_drop_replication_slot('unreserved')")
+    await copy_slots(b.instance, b.session, a.upstream)
+    assert b.server.psql(SLOT_POSITIONS) == f"cascade={own}", "a slot that was created on the standby is left alone"
+    await b.session.disconnect()
+
+
+async def test_copy_that_begins_after_the_consumers_position_is_reported_until_the_consumer_has_passed_it(pair: Pair) -> None:
+    a = pair.a
+    b = pair.b
+    a.server.psql("SELECT pg_create_physical_replication_slot('barman', true)")
+    await _write_and_replay(pair, "before_the_checkpoint")
+    a.server.psql("CHECKPOINT")
+    await _write_and_replay(pair, "after_it")
+    b.server.psql("CHECKPOINT")
+    assert await copy_slots(b.instance, b.session, a.upstream) == ("barman",)
+    a.server.psql("SELECT pg_replication_slot_advance('barman', pg_current_wal_lsn())")
+    assert await copy_slots(b.instance, b.session, a.upstream) == ()
+    await b.session.disconnect()
+
+
+async def test_unused_slot_retains_no_more_wal_than_the_disk_has_free(pair: Pair) -> None:
+    a = pair.a
+    b = pair.b
+    a.server.psql("SELECT pg_create_physical_replication_slot('forgotten', true)")
+    await copy_slots(b.instance, b.session, a.upstream)
+    await _write_and_replay(pair, "orders")
+    for node, end in ((a, "pg_current_wal_lsn()"), (b, "pg_last_wal_replay_lsn()")):
+        retained = f"SELECT {end} - restart_lsn FROM pg_replication_slots WHERE slot_name = 'forgotten'"  # noqa: S608
+        await limit_slots(node.session, 1 << 40)
+        assert int(node.server.psql(retained)) > 2_000_000
+        await limit_slots(node.session, 1_000_000)
+        assert 1_000_000 <= int(node.server.psql(retained)) < 2_000_000
         await node.session.disconnect()
 
 
 @pytest.mark.parametrize("pair", VERSIONS, indirect=True)
 async def test_standbys_copy_of_a_kept_slot_loses_its_xmin_but_not_its_wal(pair: Pair) -> None:
     """The copy has an xmin if its consumer has streamed from this server, as from a former primary."""
-    require_postgres(pair.a.server.bin_dir, 15, "READ_REPLICATION_SLOT")
-    a, b = (node.with_settings(kept_slots=("dr_site",)) for node in (pair.a, pair.b))
-    await maintain_kept_slots(a.instance, a.session, None)
-    await maintain_kept_slots(b.instance, b.session, a.upstream)
+    a = pair.a.with_settings(kept_slots=("dr_site",))
+    b = pair.b
+    await claim_slots(a.instance, a.session)
+    await copy_slots(b.instance, b.session, a.upstream)
     slot_sql = "SELECT restart_lsn, xmin, catalog_xmin, active FROM pg_replication_slots"
     position = b.server.psql("SELECT restart_lsn FROM pg_replication_slots")
     xid = int(b.server.psql("SELECT txid_snapshot_xmin(txid_current_snapshot())"))
@@ -197,7 +238,7 @@ async def test_standbys_copy_of_a_kept_slot_loses_its_xmin_but_not_its_wal(pair:
     b.server.psql("CHECKPOINT")  # a new slot would begin here
     await eventually_async(lambda: b.server.psql(slot_sql).endswith("f"))
     leader_position = a.server.psql("SELECT restart_lsn FROM pg_replication_slots")
-    await maintain_kept_slots(b.instance, b.session, a.upstream)
+    await copy_slots(b.instance, b.session, a.upstream)
     expected = max(position, leader_position, key=parse_lsn)
     await eventually_async(lambda: b.server.psql(slot_sql) == f"{expected}|||f")
     await eventually_async(lambda: vacuumed_bytes() == 0)

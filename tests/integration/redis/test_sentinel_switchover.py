@@ -139,17 +139,17 @@ async def test_a_switchover_that_fails_or_may_lose_writes_is_not_reported_as_don
     assert (intent.outcome, cause in intent.sentence) == (IntentOutcome.EXPIRED, True), intent
 
 
-async def test_missing_permissions_warn_of_write_loss_before_and_after_a_switchover(env: Environment) -> None:
+async def test_switchover_without_the_permissions_to_pause_writes_is_always_refused(env: Environment) -> None:
     loop = env.loops["eye"]
     loop._tasks[-1].cancel()  # stop the periodic survey, so that the switchover finds the problem first
-    env.redis.servers[0].do("ACL", "SETUSER", "quorate", "-replicaof")
-    assert (await switch_over(env)).outcome is IntentOutcome.REFUSED
-    assert loop.status().switchover_loses_writes
-    (warning,) = loop.status().warnings
-    intent = await switch_over(env)
-    assert intent.outcome is IntentOutcome.DONE
-    for message in (warning, intent.sentence):
-        assert re.search(r"los[et].*REPLICAOF.*sentinel\.redis", message)
+    master = env.redis.master
+    master.do("ACL", "SETUSER", "quorate", "-replicaof")
+    for _ in ("before the warning", "after it"):
+        intent = await switch_over(env)
+        assert intent.outcome is IntentOutcome.REFUSED
+        assert re.search(r"would lose.*REPLICAOF.*sentinel\.redis.*to accept that, send SENTINEL FAILOVER", intent.sentence)
+        assert "REPLICAOF" in loop.status().switchover_loss
+    assert env.redis.master is master
 
 
 async def test_status_reports_an_acl_user_that_a_replica_lacks(env: Environment) -> None:

@@ -2,7 +2,6 @@ about: >-
   Follows docs/install.md and docs/operations.md under a write load. A running primary is adopted, maintained and upgraded, and finally
   quorate is removed (sync).
 start: {leader: h1, quorate: false}
-group: {postgres: {keep_slots: [archive]}}
 before:
   - host: [h1, h2, h3]                                 # settings in conf.d, and separate secrets on each host
     shell: |

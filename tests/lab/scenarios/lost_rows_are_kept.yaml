@@ -5,7 +5,6 @@ hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1, coordinator_leader: h3}
 group: {durability: async}
 steps:
-  - {at: 0s, fault: config_change, host: [h1, h2, h3], set: {notifications.pager.after: 1s}}
   - {at: 0s, host: h1, shell: "sql 'CREATE TABLE orders (n int)'"}
   - {at: 2s, fault: partition, a: [h1], b: [h2, h3]}
   - {wait: 0s, host: h1, shell: "sql 'INSERT INTO orders VALUES (1)'"}

@@ -1,6 +1,6 @@
 about: >-
-  The only standby lacks a locale and an extension, and has another version of the C library. A switchover is refused, but a failover is
-  not, and the finding then stays until the indexes are rebuilt. A library that both members lack is only a warning.
+  The only standby lacks a locale and an extension, and has another version of the C library. A switchover is refused, and only an
+  operator promotes it. The finding then stays until the indexes are rebuilt. A library that both members lack is only a warning.
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
 start: {leader: h1, coordinator_leader: h3}
 workload: {every: 200ms}
@@ -45,6 +45,12 @@ steps:
       eventually prints False status "any(f['name'] == 'postgres_databases' and f['severity'] == 'critical' for f in findings)"
       refused quorate switchover main --yes
   - {wait: 0s, fault: host_down, host: h1}
+  - wait: 0s
+    host: h2
+    shell: |
+      eventually advises 'quorate failover main --to h2'
+      quorate explain main | grep 'collation versions differ'
+      obey "$ADVICE" --accept-data-loss
   - after: takeover
     host: h2
     shell: |

@@ -6,6 +6,7 @@ import pytest
 
 from agent.decision.settings import MAX_SETTINGS, for_heartbeat, with_settings
 from agent.decision.view import Inventory, LogicalSlots
+from agent.preconditions.definitions.postgres_slots import logical_slot_faults
 from agent.reporting.differences import MAX_LISTED
 from tests.unit.agent.preconditions.running import compare_inventories, comparison_results, comparisons
 from tests.unit.agent.reporting.samples import NOW, leading_view
@@ -13,10 +14,9 @@ from tests.unit.agent.reporting.samples import NOW, leading_view
 PRIMARY = Inventory(("cdc",), ("barman",), ((1, "a"), (2, "b")))
 
 
-def warnings(awaited: tuple[str, ...] = ("pg2",), **standby: object) -> list[str]:
+def warnings(**standby: object) -> list[str]:
     view = leading_view()
-    primary = replace(view.members["pg1"], inventory=PRIMARY, logical_slots=LogicalSlots(("cdc",), awaited))
-    members = {"pg1": primary, "pg2": replace(view.members["pg2"], **{"logical_slots": LogicalSlots(("cdc",)), **standby})}
+    members = {"pg1": replace(view.members["pg1"], inventory=PRIMARY), "pg2": replace(view.members["pg2"], **standby)}
     return [sentence for _, sentence in comparisons("postgres", members)]
 
 
@@ -44,11 +44,24 @@ def test_large_replay_backlog_is_a_warning() -> None:
     assert warnings(replay_lag_bytes=62 << 20) == ["pg2 has 62.0 MiB of WAL to replay"]
 
 
-def test_logical_slot_is_a_warning_until_it_is_synchronised_and_its_consumer_is_held_back() -> None:
-    (lost,) = warnings(inventory=PRIMARY, logical_slots=LogicalSlots())
-    assert "is lost if pg2" in lost, "a slot of the same name is not a copy"
-    (ahead,) = warnings(awaited=(), inventory=PRIMARY)
-    assert "synchronized_standby_slots" in ahead
+@pytest.mark.parametrize(
+    ("primary", "copies", "expected"),
+    [
+        (LogicalSlots(("cdc",), ("pg2",)), ("cdc",), []),
+        (LogicalSlots(), (), [("is lost if pg2", "pg1")]),
+        (LogicalSlots(("cdc",), ("pg2",), is_managed=True), (), [("is lost if pg2", "")]),
+        (LogicalSlots(("cdc",)), ("cdc",), [("synchronized_standby_slots", "")]),
+    ],
+    ids=["kept", "lost, which refuses a switchover", "being copied, for which a switchover waits", "not held back"],
+)
+def test_logical_slot_is_a_warning_until_it_is_synchronised_and_its_consumer_is_held_back(
+    primary: LogicalSlots, copies: tuple[str, ...], expected: list[tuple[str, str]]
+) -> None:
+    view = leading_view()
+    slots = {"pg1": primary, "pg2": LogicalSlots(copies)}
+    view = replace(view, members={name: replace(view.members[name], logical_slots=slots[name]) for name in slots})
+    for fault, (text, member) in zip(logical_slot_faults(("cdc",), view, NOW), expected, strict=True):
+        assert (text in fault.sentence, fault.member) == (True, member)
 
 
 @pytest.mark.parametrize(("count", "warnings"), [(MAX_SETTINGS, MAX_LISTED + 1), (MAX_SETTINGS + 1, 1)])

@@ -16,7 +16,7 @@ from agent.decision.command import IntentOutcome
 from agent.decision.view import EndpointView, IntentKind
 from agent.operations import requests
 from agent.reporting import client_access
-from agent.reporting.status import SentinelStatus, WritesStatus
+from agent.reporting.status import WritesStatus
 from agent.toolkit import polling
 from tests.unit.agent.cli.conftest import Run
 from tests.unit.agent.node_harness import ShiftedClock
@@ -201,17 +201,6 @@ def test_switchover_and_resume_fail_unless_clients_can_write_afterwards(
     result = quorate(command, "pg-main", "--config", config, "--output", "json")
     document = json.loads(result.out)
     assert (result.code, document["outcome"], problem in document["sentence"]) == (1, "expired", True)
-
-
-@pytest.mark.parametrize(("loses_writes", "is_stated"), [(False, False), (True, True), (None, True)])
-def test_confirmation_prompt_warns_if_a_sentinel_switchover_may_lose_writes(
-    loses_writes: bool | None, is_stated: bool, quorate: Run, config: Path, fake_agent: FakeAgent, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    sentinel = SentinelStatus("s", answers=True, agrees=True, master="m", epoch=1, tilted=False, problem="", age_s=0.0)
-    group = replace(fake_agent.document.groups[0], sentinels=(sentinel,), switchover_loses_writes=loses_writes)
-    fake_agent.document = replace(fake_agent.document, groups=(group,))
-    type_at_terminal(monkeypatch, "no\n")
-    assert ("LOST" in quorate("switchover", "pg-main", "--config", config).err) is is_stated
 
 
 def test_switchover_fails_if_a_different_member_takes_over(quorate: Run, config: Path, fake_agent: FakeAgent) -> None:

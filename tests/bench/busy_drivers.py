@@ -46,7 +46,7 @@ class BusyDriver(ABC):
             workload=Workload(wait_for=1) if contender.service is REDIS and contender.is_sync else Workload(),
             start=Start(leader=LEADER),
             coordinator=CoordinatorSpec(type=contender.coordinator),
-            group={"durability": "sync" if contender.is_sync else "async"},
+            group={**contender.durability_keys},
             before=(Script(host=LEADER, shell=shlex.join(["start_with_release", contender.release])),) if contender.release else (),
         )
         self.lab = Lab(scenario, lambda _line: None)

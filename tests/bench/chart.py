@@ -30,7 +30,7 @@ STYLE = (
 
 def draw(cells: Cells) -> str:
     """Return the chart as SVG. Both panels have the same linear scale."""
-    contenders = [entry for entry in contenders_of(POSTGRES) if not entry.is_sync]
+    contenders = [entry for entry in contenders_of(POSTGRES) if entry.has_default_replication]
     medians_s = {(entry.name, fault): table.median_s(cells[entry.name, fault]) for entry in contenders for fault in PANELS}
     longest_s = max(table.BOUND_S if value == math.inf else value for value in medians_s.values())
     shapes = [_text(16, 26, TITLE, "bold"), *(_text(x, 54, PANELS[fault]) for x, fault in _panels())]

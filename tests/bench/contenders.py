@@ -164,7 +164,7 @@ Settings = PatroniSettings | RepmgrSettings | SentinelSettings | KeepalivedSetti
 
 @dataclass(frozen=True)
 class Contender:
-    """One row of a table. It is compared with quorate's row of the same `category`."""
+    """One row of a table. It is compared with quorate's row that is tuned or not, as it is."""
 
     product: Product
     service: Service
@@ -186,7 +186,18 @@ class Contender:
 
     @property
     def category(self) -> str:
-        return ("tuned" if self.is_tuned else "defaults") + (", sync" if self.is_sync else "")
+        mode = "" if self.has_default_replication else ", sync" if self.is_sync else ", async"
+        return ("tuned" if self.is_tuned else "defaults") + mode
+
+    @property
+    def has_default_replication(self) -> bool:
+        """Only quorate's Postgres is synchronous by default."""
+        return self.is_sync == (self.product is Product.QUORATE and self.service is POSTGRES)
+
+    @property
+    def durability_keys(self) -> dict[str, str]:
+        """The keys that quorate's group needs for this replication."""
+        return {} if self.has_default_replication and not self.release else {"durability": "sync" if self.is_sync else "async"}
 
     @property
     def consul(self) -> ConsulSettings:
@@ -213,15 +224,13 @@ class Contender:
 _SHORT_LEASE = QuorateSettings(2000, 400, 300)
 _FASTEST_PATRONI = PatroniSettings(20, 1, 3, 0, session_checks=("serfHealth",))
 _ALL = (
-    Contender(Product.QUORATE, POSTGRES, QuorateSettings(), is_tuned=False),
+    Contender(Product.QUORATE, POSTGRES, QuorateSettings(), is_tuned=False, is_sync=True),
     Contender(Product.PATRONI, POSTGRES, PatroniSettings(), is_tuned=False),
     Contender(Product.REPMGR, POSTGRES, RepmgrSettings(), is_tuned=False),
-    Contender(Product.QUORATE, POSTGRES, QuorateSettings(), is_tuned=False, is_sync=True),
     Contender(Product.PATRONI, POSTGRES, PatroniSettings(), is_tuned=False, is_sync=True),
-    Contender(Product.QUORATE, POSTGRES, _SHORT_LEASE, is_tuned=True),
+    Contender(Product.QUORATE, POSTGRES, _SHORT_LEASE, is_tuned=True, is_sync=True),
     Contender(Product.PATRONI, POSTGRES, _FASTEST_PATRONI, is_tuned=True),
     Contender(Product.REPMGR, POSTGRES, RepmgrSettings(1, 1, 1), is_tuned=True),
-    Contender(Product.QUORATE, POSTGRES, _SHORT_LEASE, is_tuned=True, is_sync=True),
     Contender(Product.PATRONI, POSTGRES, _FASTEST_PATRONI, is_tuned=True, is_sync=True),
     Contender(Product.QUORATE, REDIS, QuorateSettings(), is_tuned=False),
     Contender(Product.SENTINEL, REDIS, SentinelSettings(), is_tuned=False),
@@ -233,7 +242,7 @@ _ALL = (
     Contender(Product.KEEPALIVED, PROXY_PAIR, KeepalivedSettings(0.1), is_tuned=True),
 )
 CONTENDERS: Mapping[str, Contender] = {contender.name: contender for contender in _ALL}
-BUSY_CONTENDERS = tuple(CONTENDERS[name] for name in ("quorate-postgres-defaults-sync", "patroni-defaults-sync", "patroni-tuned-sync"))
+BUSY_CONTENDERS = tuple(CONTENDERS[name] for name in ("quorate-postgres-defaults", "patroni-defaults-sync", "patroni-tuned-sync"))
 """The columns of the comparison with a busy database, in which all have the recommended settings for Consul."""
 SWITCHOVER_REFERENCES = (
     Contender(Product.FLOOR, POSTGRES, QuorateSettings(), is_tuned=False, is_sync=True),
@@ -262,5 +271,5 @@ def matching_quorate(peer: Contender) -> Contender:
     return next(
         contender
         for contender in contenders_of(peer.service)
-        if contender.product is Product.QUORATE and contender.category == peer.category
+        if contender.product is Product.QUORATE and contender.is_tuned == peer.is_tuned
     )

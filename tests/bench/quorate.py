@@ -13,8 +13,7 @@ class Quorate(LabDriver):
 
     def __init__(self, contender: Contender, settings: QuorateSettings, consul_leader: str) -> None:
         lease = {"ttl": f"{settings.ttl_ms}ms", "renew": f"{settings.renew_ms}ms", "fence_budget": f"{settings.fence_budget_ms}ms"}
-        durability = "sync" if contender.is_sync else "async"
-        scenario = scenario_of(contender.service, {"durability": durability, "lease": dict(lease)}, consul_leader)
+        scenario = scenario_of(contender.service, {**contender.durability_keys, "lease": dict(lease)}, consul_leader)
         super().__init__(scenario.model_copy(update={"coordinator": consul_with(contender.consul)}))
         self._is_behind_vip = contender.service.behind_vip
         if (check := settings.check) is not None:

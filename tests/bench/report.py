@@ -82,7 +82,7 @@ def comparison(results: Published) -> str:
     tables = (f"### {service.title}\n\n{table.comparison(service, cells)}" for service in SERVICES)
     settings = table.markdown(["tool", "defaults", "tuned"], _settings())
     sync = table.paragraph(
-        "*Sync* adds `durability: sync` for quorate, and `synchronous_mode` for Patroni. The other rows are asynchronous."
+        "quorate's Postgres is synchronous by default. *Sync* adds `synchronous_mode` for Patroni. The other rows are asynchronous."
     )
     image = f'<img src="images/{CHART.name}" width="{chart.WIDTH_PX}" alt="Bar chart of the write downtime under each tool">\n'
     return "\n".join((table.paragraph(" ".join(_describe_conditions(results))), image, *tables, f"### Settings\n\n{settings}", sync))
@@ -113,8 +113,8 @@ def _period(runs: Iterable[Run]) -> str:
 
 def _settings() -> Iterator[list[str]]:
     for service in SERVICES:
-        asynchronous = [contender for contender in contenders_of(service) if not contender.is_sync]
-        for product in dict.fromkeys(contender.product for contender in asynchronous):
+        rows = [contender for contender in contenders_of(service) if contender.has_default_replication]
+        for product in dict.fromkeys(contender.product for contender in rows):
             label = f"quorate ({service.title})" if product is Product.QUORATE else product.value
-            yield [label, *(str(contender.settings) for contender in asynchronous if contender.product is product)]
+            yield [label, *(str(contender.settings) for contender in rows if contender.product is product)]
     yield ["Consul, for quorate and Patroni", *dict.fromkeys(str(contender.consul) for contender in CONTENDERS.values())]

@@ -14,7 +14,7 @@ from tests.bench.parts import parts_of
 from tests.lab.network import ROOT, unsupported_reason
 from tests.plugins.left_out import left_out, require_part
 
-QUICK_CONTENDERS = ("patroni-tuned-sync", "repmgrd-tuned", "sentinel-tuned", "keepalived-tuned", "quorate-postgres-tuned-sync")
+QUICK_CONTENDERS = ("patroni-tuned-sync", "repmgrd-tuned", "sentinel-tuned", "keepalived-tuned", "quorate-postgres-tuned")
 RUN_TIMEOUT_S = 600
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]

@@ -20,8 +20,8 @@ HEADLINE_ROWS = (
     (Situation("partition", 6), "async"),
 )
 HEADLINE_CONTENDERS = {
-    "sync": ("quorate-postgres-defaults-sync", "patroni-defaults-sync", "none-postgres-defaults"),
-    "async": ("quorate-postgres-defaults", "patroni-defaults", "none-postgres-defaults"),
+    "sync": ("quorate-postgres-defaults", "patroni-defaults-sync", "none-postgres-defaults"),
+    "async": ("quorate-postgres-defaults-async", "patroni-defaults", "none-postgres-defaults"),
 }
 COUNTS = {"was_killed": "runs with a kill", "failovers": "failovers", "lost": "lost rows", "pages": "pages"}
 

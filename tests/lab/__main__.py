@@ -2,7 +2,7 @@
 
     python -m tests.lab run SCENARIO.yaml [--output json] [--keep] [--untimed] [--scale N]
     python -m tests.lab repeat N SCENARIO.yaml...
-    python -m tests.lab soak --minutes N --seed S [--mode async|sync|strict] [--untimed] [--harmless]
+    python -m tests.lab soak --minutes N --seed S [--mode async|sync|strict] [--short-lease] [--untimed] [--harmless]
     python -m tests.lab fences --runs N
 
 Each takes `--coordinator`. `--untimed` does not check durations, for use on a busy machine.
@@ -63,7 +63,8 @@ def main() -> int:
     soak_parser.add_argument("--minutes", type=float, required=True)
     soak_parser.add_argument("--seed", type=int, default=1)
     soak_parser.add_argument("--mode", type=soak.Mode, choices=list(soak.Mode), default=soak.Mode.SYNC, help="the group's durability")
-    soak_parser.add_argument("--untimed", action="store_true", help="for a busy machine: stretch the lease to 5 s, and the rounds with it")
+    soak_parser.add_argument("--short-lease", action="store_true", help="use a ttl of 2 s, which gives more rounds, and a VIP")
+    soak_parser.add_argument("--untimed", action="store_true", help="for a busy machine: wait longer for the lab")
     soak_parser.add_argument("--output", choices=("text", "json"), default="text")
     soak_parser.add_argument("--logs", type=Path, help="keep every log here, even if the test passes")
     soak_parser.add_argument(
@@ -179,6 +180,7 @@ def run_soak(arguments: argparse.Namespace) -> int:
         arguments.logs,
         mode=arguments.mode,
         frozen_hosts=arguments.with_frozen_hosts,
+        short_lease=arguments.short_lease,
         untimed=arguments.untimed,
         coordinator=arguments.coordinator,
     )

@@ -38,12 +38,13 @@ from tests.lab.soak_rounds import Round, draw_round
 from tests.lab.steps import Fault, Step
 
 TTL_S = 2
-BASE_SCENARIO = f"""
+BASE_SCENARIO = """
 about: The group of a soak.
-start: {{leader: h1, coordinator_leader: h2}}
-group: {{lease: {{ttl: {TTL_S}s, renew: 400ms, fence_budget: 300ms}}, vip: 192.0.2.100/24}}
-workload: {{every: 20ms, through: leader}}
+start: {leader: h1, coordinator_leader: h2}
+workload: {every: 20ms, through: leader}
 """
+SHORT_LEASE = {"lease": {"ttl": f"{TTL_S}s", "renew": "400ms", "fence_budget": "300ms"}, "vip": "192.0.2.100/24"}
+"""The rounds are drawn for this lease, and stretched for the default one."""
 MIN_OUTAGE_S = 0.5
 """A shorter gap between acknowledged writes is not an outage, because a single commit can take that long in a loaded lab."""
 RECOVERY_TIMEOUT_S = 90.0
@@ -65,9 +66,9 @@ class Mode(enum.StrEnum):
 
 
 DURABILITY = {
-    Mode.ASYNC: {"durability": "async"},
-    Mode.SYNC: {"durability": "sync"},
-    Mode.STRICT: {"durability": "sync", "sync_timeout": "never"},
+    Mode.ASYNC: {"durability": "async", "on_diverged": "rejoin"},
+    Mode.SYNC: {},
+    Mode.STRICT: {"sync_timeout": "never"},
 }
 
 
@@ -77,7 +78,7 @@ class Report:
 
     seed: int
     mode: Mode = Mode.SYNC
-    untimed: bool = False
+    short_lease: bool = False
     seconds: float = 0.0
     rounds: int = 0
     faults: dict[str, int] = field(default_factory=dict)
@@ -151,7 +152,7 @@ class Soak:
         end_ns = self._began_ns + int(seconds * 1e9)
         while now_ns() < end_ns and self._report.ok:
             soak_round = draw_round(self._report.seed, self._report.rounds + 1, frozen_hosts=frozen_hosts)
-            self._run_round(soak_round.stretched(UNTIMED_TTL_S / TTL_S) if self._report.untimed else soak_round)
+            self._run_round(soak_round if self._report.short_lease else soak_round.stretched(UNTIMED_TTL_S / TTL_S))
             self._report.rounds += 1
             self._update_report()
             self._last_round = soak_round
@@ -289,17 +290,17 @@ def run(
     *,
     mode: Mode = Mode.SYNC,
     frozen_hosts: bool = False,
+    short_lease: bool = False,
     untimed: bool = False,
     coordinator: str | None = None,
 ) -> Report:
     """Run a soak test and return its report. Raise LabFailed if the lab itself fails.
 
     The logs are saved in `logs`. If that is None, they are saved only after a failure, in a new directory. `untimed` is for a
-    busy machine: it stretches the lease, and the rounds with it.
+    busy machine: it lengthens the lab's waits.
     """
-    report = Report(seed, mode, untimed)
-    scenario = soak_scenario(mode)
-    with Lab(scenario.untimed if untimed else scenario, on_progress, coordinator=coordinator, in_memory=True, untimed=untimed) as lab:
+    report = Report(seed, mode, short_lease)
+    with Lab(soak_scenario(mode, short_lease=short_lease), on_progress, coordinator=coordinator, in_memory=True, untimed=untimed) as lab:
         soak = Soak(lab, report)
         try:
             lab.start()
@@ -320,17 +321,17 @@ def _new_log_directory(seed: int) -> Path:
     return Path(tempfile.mkdtemp(prefix=f"quorate-soak-{seed}-"))
 
 
-def _base_scenario(mode: Mode) -> dict[str, Any]:
+def _base_scenario(mode: Mode, *, short_lease: bool) -> dict[str, Any]:
     tree: dict[str, Any] = yaml.safe_load(BASE_SCENARIO)
-    tree["group"] |= DURABILITY[mode]
+    tree["group"] = DURABILITY[mode] | (SHORT_LEASE if short_lease else {})
     return tree
 
 
-def soak_scenario(mode: Mode) -> Scenario:
+def soak_scenario(mode: Mode, *, short_lease: bool = False) -> Scenario:
     """Return the scenario that sets up the soak test's lab. Its steps never run; they make the lab create small disks and cgroups."""
     needed = [{"at": "0s", "fault": "disk_full", "host": "leader", "of": disk.value} for disk in SMALL_DISKS]
     needed.append({"at": "0s", "fault": "memory_hog", "host": "leader", "share": "90%"})
-    return parse(yaml.safe_dump(_base_scenario(mode) | {"steps": needed}), "the soak's own scenario")
+    return parse(yaml.safe_dump(_base_scenario(mode, short_lease=short_lease) | {"steps": needed}), "the soak's own scenario")
 
 
 def as_scenario(soak_round: Round, mode: Mode) -> str:
@@ -345,7 +346,7 @@ def as_scenario(soak_round: Round, mode: Mode) -> str:
             step["share"] = f"{original.share:.0%}"
         if original.by is not None:
             step["by"] = f"{original.by:+.0f}s"
-    tree = _base_scenario(mode) | {"about": f"Round {soak_round.number} of a soak."}
+    tree = _base_scenario(mode, short_lease=True) | {"about": f"Round {soak_round.number} of a soak."}
     tree["steps"] = [*steps, {"at": f"{1 + soak_round.hold_s:.2f}s", "fault": "heal"}]
     tree["until"] = f"{soak_round.hold_s + 20:.2f}s"
     tree["expect"] = {"acknowledged_lost_max": 0, "writable_overlap_s_max": 0, "all_streaming": True}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache
 from itertools import islice
@@ -85,8 +85,8 @@ def _declared(kind: type[AnyCheck]) -> tuple[tuple[Description, Measurement[Any]
     return tuple({description.metric: (description, measurement) for description, measurement in described}.values())
 
 
-def measure(kind: type[AnyCheck], facts: Facts | None) -> Measured:
-    """Return the measurements in `facts`. Raises whatever the `read` of a measurement raises."""
+def measure(kind: type[AnyCheck], facts: Facts | None, secrets: Collection[str] = ()) -> Measured:
+    """Return the measurements in `facts`, without `secrets` in their labels. Raises whatever the `read` of a measurement raises."""
     if facts is None:
         return NOTHING_MEASURED
     descriptions: list[Description] = []
@@ -101,7 +101,7 @@ def measure(kind: type[AnyCheck], facts: Facts | None) -> Measured:
                 descriptions.append(description)
                 samples.append(Sample(description.metric, float(reading), {}))
             continue
-        values = dict(_values(reading))
+        values = dict(_values(reading, secrets))
         kept = tuple(islice(values.items(), min(MAX_SERIES, MAX_SAMPLES - len(samples))))
         omitted += len(values) - len(kept)
         descriptions += [description] if kept else []
@@ -109,10 +109,10 @@ def measure(kind: type[AnyCheck], facts: Facts | None) -> Measured:
     return Measured(tuple(descriptions), tuple(samples), omitted)
 
 
-def _values(reading: float | Mapping[Any, float | None]) -> Iterator[tuple[tuple[str, ...], float]]:
+def _values(reading: float | Mapping[Any, float | None], secrets: Collection[str]) -> Iterator[tuple[tuple[str, ...], float]]:
     for key, value in reading.items() if isinstance(reading, Mapping) else (((), reading),):
         if value is not None and math.isfinite(value):
-            yield tuple(_text(mask(str(label)), MAX_LABEL) for label in (key if isinstance(key, tuple) else (key,))), float(value)
+            yield tuple(_text(mask(str(label), secrets), MAX_LABEL) for label in (key if isinstance(key, tuple) else (key,))), float(value)
 
 
 def _text(value: object, limit: int) -> str:

@@ -40,7 +40,7 @@ def remember_secrets(source: Hashable, section: object) -> None:
 
 def secrets_in(section: object) -> Iterator[str]:
     """Yield the secrets that are written in a model, or in a tree of plain values."""
-    for key, value in _entries(section):
+    for key, value in entries_in(section):
         if isinstance(value, Mapping) and key == "headers":
             yield from masking.secrets_in_headers({str(name): _revealed(item) for name, item in value.items()})
         elif isinstance(value, Mapping) and key == "env":
@@ -83,14 +83,20 @@ def _revealed(value: object) -> str:
 
 
 def _names_in(section: object) -> Iterator[str]:
-    for key, value in _entries(section):
+    for _, value in entries_in(section):
         if isinstance(value, dict):
             yield from map(str, value)
-        elif isinstance(value, str):
+    yield from public_names_in(section)
+
+
+def public_names_in(section: object) -> Iterator[str]:
+    """Yield the names of users, hosts and databases, which messages show."""
+    for key, value in entries_in(section):
+        if isinstance(value, str):
             yield from (value,) if key in _NAME_KEYS else _NAME_IN_DSN.findall(value)
 
 
-def _entries(value: object, key: str = "") -> Iterator[tuple[str, object]]:
+def entries_in(value: object, key: str = "") -> Iterator[tuple[str, object]]:
     """Yield the value and everything within it, each with its key. Headers are yielded only as a whole."""
     yield key, value
     children: list[tuple[str, object]] = []
@@ -102,7 +108,7 @@ def _entries(value: object, key: str = "") -> Iterator[tuple[str, object]]:
         children = [*_keyed_items(value, key)]
     for name, child in children:
         if child is not None:
-            yield from _entries(child, name)
+            yield from entries_in(child, name)
 
 
 def _keyed_items(items: Sequence[T], key: str) -> Iterator[tuple[str, T]]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import islice
 
@@ -41,6 +41,13 @@ def flatten(facts: Facts) -> Mapping[str, str]:
     return _flat_values(as_tree(facts))
 
 
+def without_own_secrets(facts: Facts, secrets: Collection[str]) -> Facts:
+    """Return the facts, or a masked copy if they contain one of these secrets. A cluster's facts must keep their type."""
+    tree = as_tree(facts)
+    masked = _masked(tree, secrets)
+    return facts if masked == tree or hasattr(facts, "pools") else ReceivedFacts(json.dumps(masked), facts.parts)
+
+
 def as_tree(facts: Facts) -> object:
     """Return the facts as plain values, without secrets."""
     try:
@@ -51,12 +58,12 @@ def as_tree(facts: Facts) -> object:
         return {"error": f"the measurements cannot be displayed ({type(error).__name__})"}
 
 
-def _masked(value: object) -> object:
+def _masked(value: object, secrets: Collection[str] = ()) -> object:
     if isinstance(value, dict):
-        return {name: _masked(item) for name, item in value.items()}
+        return {name: _masked(item, secrets) for name, item in value.items()}
     if isinstance(value, list):
-        return [_masked(item) for item in value]
-    return mask(value[:MAX_TREE_CHARACTERS]) if isinstance(value, str) else value
+        return [_masked(item, secrets) for item in value]
+    return mask(value[:MAX_TREE_CHARACTERS], secrets) if isinstance(value, str) else value
 
 
 def _flat_values(tree: object) -> Mapping[str, str]:

@@ -3,19 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import traceback
+from collections.abc import Collection
 from dataclasses import dataclass, replace
 from itertools import islice
-from pathlib import Path
 
-from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.security.masking import is_secret_key, mask
-from agent.toolkit.security.secrets import current_secret
+from agent.monitoring.facts import without_own_secrets
+from agent.monitoring.own_secrets import OwnSecrets
+from agent.toolkit.security.masking import mask
 from agent.toolkit.waiting import wait_for_future
 from checks.base import AnyCheck, Result, RunLog, Status
 from checks.findings import Cause, alert_only
-from checks.loading import is_plugin
 from checks.measuring import NOTHING_MEASURED, Measured, causes_of, measure
 
 DEADLINE_GRACE_S = 0.25
@@ -53,14 +51,17 @@ class Prober:
         self.check = check
         self.abandoned = 0
         self._stuck: asyncio.Task[Result] | None = None
-        self._secret_files = _secret_files_of_plugin(check)
+        self._secrets = OwnSecrets(check)
 
     async def run(self, timeout_s: float) -> Outcome:
-        for file in self._secret_files:
-            with contextlib.suppress(ConfigurationError):
-                current_secret(file)
+        self._secrets.read_files_of_plugin()
         outcome = await self._run(timeout_s)
-        result = without_secrets(outcome.result)
+        secrets = self._secrets.current()
+        result = without_secrets(outcome.result, secrets)
+        if secrets and result.facts is not None:
+            result = replace(result, facts=without_own_secrets(result.facts, secrets))
+        if secrets and outcome.bug is not None:
+            outcome = replace(outcome, bug=replace(outcome.bug, traceback=mask(outcome.bug.traceback, secrets)))
         return outcome if result is outcome.result else replace(outcome, result=result)
 
     async def _run(self, timeout_s: float) -> Outcome:
@@ -90,7 +91,7 @@ class Prober:
         if (causes := causes_of(result)) != result.causes or not result.log:
             result = replace(result, log=result.log or tuple(run_log.lines), causes=causes)
         try:
-            measured = measure(type(self.check), result.facts)
+            measured = measure(type(self.check), result.facts, self._secrets.current())
         except Exception as bug:  # noqa: BLE001 - plugin code; the error is logged, and the check's status remains valid
             return replace(error_outcome(bug), result=result)
         return Outcome(result, measured=measured) if run_log.error is None else replace(error_outcome(run_log.error), result=result)
@@ -112,16 +113,9 @@ class Prober:
             probe.exception()
 
 
-def _secret_files_of_plugin(check: AnyCheck) -> tuple[Path, ...]:
-    """Return the files in options such as `token_file`. A plugin reads them itself, so their secrets would otherwise not be masked."""
-    options = check.options if is_plugin(check.kind) else ()
-    files = (value for key, value in options if key.endswith("_file") and is_secret_key(key.removesuffix("_file")))
-    return tuple(Path(file) for file in files if isinstance(file, str | Path))
-
-
-def without_secrets(result: Result) -> Result:
+def without_secrets(result: Result, own: Collection[str] = ()) -> Result:
     """Return the result with its message and log masked. Its facts are masked when they are converted to text."""
-    sentence, *log = (mask(str(line)[:MAX_TEXT_LENGTH]) for line in (result.sentence, *islice(result.log, MAX_LOG_LINES)))
+    sentence, *log = (mask(str(line)[:MAX_TEXT_LENGTH], own) for line in (result.sentence, *islice(result.log, MAX_LOG_LINES)))
     return result if (sentence, tuple(log)) == (result.sentence, result.log) else replace(result, sentence=sentence, log=tuple(log))
 
 

@@ -21,6 +21,7 @@ MASK = "********"
 MAX_SOURCES = 10_000
 MAX_VERSIONS = 8
 """After a rotation, a server can still repeat one of the earlier secrets."""
+MIN_WITHIN_WORD = 6
 LONG_VALUE = 20
 """A value of this length in a URL's query is a token, whatever its name."""
 
@@ -63,6 +64,8 @@ _PARAMETER = re.compile(r"(?:([^&=]*+)=)?([^&]*)")
 class _Version:
     forms: frozenset[str]
     names: frozenset[str]
+    plain: frozenset[str] = frozenset()
+    """The secrets that have no forms, and are masked only in the output of their owner."""
 
 
 class _Registry:
@@ -78,6 +81,10 @@ class _Registry:
         with self._lock:
             self._sources.clear()
             self.forms = self._names = frozenset()
+
+    def plain(self, source: Hashable) -> frozenset[str]:
+        with self._lock:
+            return frozenset().union(*(version.plain for version in self._sources.get(source, ())))
 
     def add(self, source: Hashable, version: _Version) -> None:
         with self._lock:
@@ -106,10 +113,22 @@ def remember(source: Hashable, secrets: Iterable[str], names: Iterable[str] = ()
     It is None for values that have no later versions. A secret that equals one of `names` is not masked by value, because that
     name is shown everywhere.
     """
-    forms = frozenset(form for secret in secrets if not _PLAIN.fullmatch(secret) for form in _forms(secret) if not _PLAIN.fullmatch(form))
-    version = _Version(forms, frozenset(name for name in names if not _PLAIN.fullmatch(name)))
-    if version.forms or version.names:
+    values = frozenset(secrets)
+    plain = frozenset(filter(is_plain, values))
+    forms = frozenset(form for secret in values - plain for form in _forms(secret) if not is_plain(form))
+    version = _Version(forms, frozenset(name for name in names if not is_plain(name)), plain)
+    if version.forms or version.names or (plain and source is not None):
         _registry.add(version if source is None else source, version)
+
+
+def is_plain(secret: str) -> bool:
+    """Return whether the secret is masked by value only where it is passed to `mask`."""
+    return _PLAIN.fullmatch(secret) is not None
+
+
+def remembered_plain(source: Hashable) -> frozenset[str]:
+    """Return the plain secrets of a source, such as a file."""
+    return _registry.plain(source)
 
 
 def forget_all() -> None:
@@ -118,12 +137,12 @@ def forget_all() -> None:
 
 
 def mask(text: str, also: Iterable[str] = ()) -> str:
-    """Return the text with MASK in place of each secret. The values in `also` are masked as whole words, however plain they are."""
+    """Return the text with MASK in place of each secret. The values in `also` are masked however plain they are."""
     found = [form for form in _registry.forms if form in text]
     for form in sorted(found, key=len, reverse=True):
         text = text.replace(form, MASK)
     for form in sorted({form for secret in also if secret for form in _forms(secret)}, key=len, reverse=True) if also else ():
-        text = re.sub(rf"(?<!\w){re.escape(form)}(?!\w)", MASK, text)
+        text = re.sub(_pattern_of(form), MASK, text)
     if text.isascii() and _ANY_PLACE.search(text.lower()) is None:
         return text
     spans = [*_placed_spans(text)]
@@ -181,6 +200,14 @@ def _forms(secret: str) -> set[str]:
         *(secret.replace("'", "''"), re.sub(r"(['\\])", r"\\\1", secret), secret.replace("'", "'\"'\"'")),
         *(html.escape(secret), base64.b64encode(encoded).decode()),
     }
+
+
+def _pattern_of(form: str) -> str:
+    """Match the secret, or its beginning where the text was cut off. A short one must not be a part of a word, except after `-p`."""
+    start = r"(?:(?<![^\W_])|(?<=-[A-Za-z]))"
+    whole = re.escape(form) if len(form) >= MIN_WITHIN_WORD else rf"{start}{re.escape(form)}(?![^\W_])"
+    beginnings = (re.escape(form[:length]) for length in range(min(len(form) - 1, LONG_VALUE), 1, -1))
+    return "|".join((whole, *(f"{start}{beginning}(?=\u2026)" for beginning in beginnings)))
 
 
 def _placed_spans(text: str) -> Iterator[tuple[int, int]]:

@@ -143,7 +143,7 @@ class Check(abc.ABC, Generic[OptionsT]):
     """The `type` in the configuration, which is also the name of the module."""
     options_model: ClassVar[type[CheckOptions]]
     levels: ClassVar[frozenset[Level]]
-    default_level: ClassVar[Level] = Level.LIVENESS
+    default_level: ClassVar[Level] = Level.READINESS
     """The level of a check without `level`. It applies only to built-in types, because an agent may never import a plugin."""
     option_levels: ClassVar[Mapping[Level, Sequence[str]]] = {}
     """The options that have no effect below a level. They raise the default level. It too applies only to built-in types."""

@@ -168,25 +168,29 @@ consul:
         async with self._client.open(progress, headers) as session:
             leader = await _leader(session)
             facts = ConsulFacts(leader)
+            liveness = Result(Status.HEALTHY, f"{session.name} is responding{'' if leader else ', but has no leader'}", facts=facts)
             if self.level is Level.LIVENESS:
-                return Result(Status.HEALTHY, f"{session.name} is responding{'' if leader else ', but has no leader'}", facts=facts)
+                return liveness
             if self.options.has_default_level:
                 progress.trigger_status = Status.HEALTHY
             if not leader:
                 return unhealthy(Cause.NO_LEADER, f"{session.name} has no leader and cannot accept writes").result(facts)
-            peers = _parse(_TEXTS, await session.get("/v1/status/peers"), session.name)
-            if self.level is Level.READINESS:
-                return self._evaluate(ConsulFacts(leader, peers))
-            latency_s = await unless_untestable(self._time_consistent_read(session))
-            autopilot = await unless_untestable(_autopilot(session))
-            facts = ConsulFacts(
-                leader,
-                peers,
-                None if isinstance(autopilot, Finding) else autopilot,
-                None if isinstance(latency_s, Finding) else latency_s,
-                await _raft_multiplier(session),
-            )
-            return self._evaluate(facts, *(part for part in (latency_s, autopilot) if isinstance(part, Finding)))
+            return await self.options.after_liveness(liveness, self._probe_cluster(session, leader))
+
+    async def _probe_cluster(self, session: HttpSession, leader: str) -> Result:
+        peers = _parse(_TEXTS, await session.get("/v1/status/peers"), session.name)
+        if self.level is Level.READINESS:
+            return self._evaluate(ConsulFacts(leader, peers))
+        latency_s = await unless_untestable(self._time_consistent_read(session))
+        autopilot = await unless_untestable(_autopilot(session))
+        facts = ConsulFacts(
+            leader,
+            peers,
+            None if isinstance(autopilot, Finding) else autopilot,
+            None if isinstance(latency_s, Finding) else latency_s,
+            await _raft_multiplier(session),
+        )
+        return self._evaluate(facts, *(part for part in (latency_s, autopilot) if isinstance(part, Finding)))
 
     async def _time_consistent_read(self, session: HttpSession) -> float:
         """Return the duration of a consistent read, which the leader confirms with a majority."""

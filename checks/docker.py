@@ -122,6 +122,8 @@ class _Reading:
     facts: Facts | None = None
     containers: Mapping[str, Container] = field(default_factory=dict)
     further: tuple[Finding, ...] = ()
+    liveness: Finding | None = None
+    """`finding` without regard to Docker's health checks, if they can matter."""
 
 
 class DockerCheck(TargetCheck[DockerOptions]):
@@ -168,7 +170,7 @@ shop-container:
         if reading.facts is None:
             return reading.finding.result()
         if self.options.has_default_level:
-            progress.trigger_status = reading.finding.trigger_status
+            progress.trigger_status = (reading.liveness or reading.finding).trigger_status
         counts = {name: container.restarts for name, container in reading.containers.items()}
         crash_loops = await self._watch.findings(counts, SystemClock().wall_s(), progress)
         findings = (*crash_loops[:1], *reading.further, reading.finding)
@@ -188,9 +190,11 @@ shop-container:
         if container.state is ContainerState.RUNNING:  # restarts are reported only while it is running
             self._restarts = container.restarts
         finding = evaluate(self.options, self.level, container, container.restarts - previous_restarts)
+        liveness = evaluate(self.options, Level.LIVENESS, container, 0)
         facts = DockerFacts(container.state.value, container.health, container.restarts, container.image)
         tests_image = self.options.has_default_level and container.state is ContainerState.RUNNING
-        return _Reading(finding, facts, {name: container}, tuple(_deep_findings(self.options, container, 0)) if tests_image else ())
+        further = tuple(_deep_findings(self.options, container, 0)) if tests_image else ()
+        return _Reading(finding, facts, {name: container}, further, liveness)
 
     async def _read_compose(self, name: str) -> _Reading | None:
         containers = await self._engine.compose_containers(*name.split("/"))
@@ -201,7 +205,10 @@ shop-container:
         running = [container for container in containers.values() if container.state is ContainerState.RUNNING]
         ready = [container for container in running if container.health not in ("starting", "unhealthy")]
         facts = ServiceFacts(len(running if self.level is Level.LIVENESS else ready), self.options.replicas or len(containers))
-        return _Reading(self._replicas_finding(name, facts), facts, containers)
+        finding = self._replicas_finding(name, facts)
+        if self.options.has_default_level and not ready and any(container.health == "starting" for container in running):
+            finding = degraded(Cause.STARTING_UP, f"{name} is running, but its Docker health check has not passed yet")  # as after a deploy
+        return _Reading(finding, facts, containers, liveness=self._replicas_finding(name, ServiceFacts(len(running), facts.expected)))
 
     async def _read_swarm(self, name: str) -> _Reading | None:
         service = await self._engine.swarm_service(name)

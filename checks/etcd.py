@@ -121,14 +121,18 @@ etcd:
         async with self._client.open(progress) as session:
             if self.level is Level.LIVENESS:
                 return await _probe_liveness(session)
-            if self.options.has_default_level:
-                await _probe_liveness(session)
-                progress.trigger_status = Status.HEALTHY
-            metrics = await _metrics(session)
-            if not metrics.has_leader:
-                return unhealthy(Cause.NO_LEADER, f"{session.name} has no leader and cannot accept writes").result(EtcdFacts(metrics))
-            response = await session.get("/health")
-            health = parse_json(_HEALTH, response, session.name)
+            if not self.options.has_default_level:
+                return await self._probe_cluster(session)
+            liveness = await _probe_liveness(session)
+            progress.trigger_status = Status.HEALTHY
+            return await self.options.after_liveness(liveness, self._probe_cluster(session))
+
+    async def _probe_cluster(self, session: HttpSession) -> Result:
+        metrics = await _metrics(session)
+        if not metrics.has_leader:
+            return unhealthy(Cause.NO_LEADER, f"{session.name} has no leader and cannot accept writes").result(EtcdFacts(metrics))
+        response = await session.get("/health")
+        health = parse_json(_HEALTH, response, session.name)
         facts = EtcdFacts(metrics, response.took_s)
         if health.health != "true":
             return self._failure(health, metrics).result(facts)

@@ -91,6 +91,7 @@ class HeartbeatCheck(Check[HeartbeatOptions]):
     kind: ClassVar[str] = "heartbeat"
     options_model: ClassVar[type[CheckOptions]] = HeartbeatOptions
     levels: ClassVar[frozenset[Level]] = frozenset({Level.LIVENESS})
+    default_level: ClassVar[Level] = Level.LIVENESS
     measurements = MEASUREMENTS
     asks: ClassVar[str] = "a cron job: whether it has called the agent in time, and has succeeded"
     example: ClassVar[str] = """\

@@ -63,6 +63,7 @@ class PingCheck(TargetCheck[PingOptions]):
     kind: ClassVar[str] = "ping"
     options_model: ClassVar[type[CheckOptions]] = PingOptions
     levels: ClassVar[frozenset[Level]] = frozenset({Level.LIVENESS})
+    default_level: ClassVar[Level] = Level.LIVENESS
     measurements = MEASUREMENTS
     asks: ClassVar[str] = "a host: whether it answers ICMP echo requests, with packet loss and round-trip time"
     example: ClassVar[str] = """\

@@ -71,7 +71,6 @@ class TlsCheck(TargetCheck[TlsOptions]):
     kind: ClassVar[str] = "tls"
     options_model: ClassVar[type[CheckOptions]] = TlsOptions
     levels: ClassVar[frozenset[Level]] = frozenset({Level.READINESS, Level.DEEP})
-    default_level: ClassVar[Level] = Level.READINESS
     measurements = MEASUREMENTS
     asks: ClassVar[str] = "a server's TLS certificate, also on a PostgreSQL port: expiry, names and chain of trust"
     example: ClassVar[str] = """\

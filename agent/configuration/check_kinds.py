@@ -106,10 +106,10 @@ def with_default_levels(configuration: Configuration) -> Configuration:
 
 def _with_default_level(entry: CheckEntry) -> CheckEntry:
     kind = load_kind_cached(entry.type)
-    needed = () if kind.adapts_default_level else (level for _, level in _needed_levels(entry))
+    needed = [] if kind.adapts_default_level else [level for _, level in _needed_levels(entry)]
     entry = entry.model_copy(update={"level": max((kind.default_level, *needed), key=_LEVELS.index)})
     if isinstance(entry.options, DefaultLevelOptions):
-        entry.cache_options(entry.options.at_default_level())
+        entry.cache_options(entry.options.at_default_level(needs_only_liveness=not needed))
     return entry
 
 

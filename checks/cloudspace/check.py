@@ -196,8 +196,9 @@ runners:
             self._was_complete = facts.ready >= facts.wanted or (self._was_complete and facts.ready > 0)
         if self.options.tests_liveness_first(self.level):
             api_failure = self._cluster.livez_failure if self._cluster.has_livez_answered else reading.api_failure
-            liveness = Reading(replace(facts, pools=(), provider=None), Level.LIVENESS, api_failure, service_failure)
-            progress.trigger_status = trigger_status_of(evaluate(liveness))
+            liveness = evaluate(Reading(replace(facts, pools=(), provider=None), Level.LIVENESS, api_failure, service_failure))
+            progress.trigger_status = trigger_status_of(liveness)
+            return self.options.unless_untested(liveness, evaluate(reading))
         return evaluate(reading)
 
     # ------------------------------------------------------------ requests

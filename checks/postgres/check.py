@@ -36,6 +36,9 @@ from checks.thresholds import Thresholds, add_value, with_value
 _READINESS_SQL = f"""SELECT ARRAY[pg_is_in_recovery(), current_setting('default_transaction_read_only') = 'on',
     (SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend') >= {USABLE_CONNECTIONS_SQL}]"""  # noqa: S608 (made of constants)
 """Whether the server is in recovery, is read-only, and has no non-reserved connection left (as far as this role can see)."""
+_READ_ONLY_SQL = """SELECT source IN ('configuration file', 'command line') AND NOT EXISTS (SELECT subname FROM pg_subscription)
+    FROM pg_settings WHERE name = 'default_transaction_read_only'"""
+"""Whether a read-only primary is so for every client. A monitoring role, an archived database and a logical replica are so by design."""
 LINK_SILENCE_SHARE = 0.75
 """The share of wal_receiver_timeout without a message that counts as silence. A working link has a message by half of it."""
 SIZES_INTERVAL_S = 60.0
@@ -118,6 +121,8 @@ pg-lag:
         self._pooled = PooledConnection(accepts_new_connections if level is Level.LIVENESS or options.has_default_level else None)
         self._sizes: Mapping[str, int | None] | None = None
         self._sizes_due_s = 0.0
+        self._may_reject_writes = False
+        """This run has found a read-only primary, and `role` does not decide whether that is wrong."""
 
     async def close(self) -> None:
         await self._pooled.close()
@@ -129,6 +134,7 @@ pg-lag:
     async def _probe_connection(self, connection: Connection, target: Target, progress: Progress) -> Result:
         options = self.options
         progress.trigger_status = None  # this may be a second attempt, on a new connection
+        self._may_reject_writes = False
         is_staged = options.tests_liveness_first(self.level)
         result = await self._probe_level(Level.LIVENESS if is_staged else self.level, connection, target, progress)
         value = None
@@ -139,8 +145,14 @@ pg-lag:
             progress.trigger_status = trigger_status_of(liveness)
             if liveness.status is Status.UNHEALTHY:
                 return liveness
-            result = await self._probe_level(self.level, connection, target, progress)
-        return add_value(result, value)
+            result = await options.after_liveness(result, self._probe_level(self.level, connection, target, progress))
+        result = add_value(result, value)
+        if self._may_reject_writes:
+            progress.trigger_status = progress.trigger_status or trigger_status_of(result)
+            if await unless_untestable(_is_read_only_for_all(connection, target, progress)) is True:
+                sentence = "writes are rejected because default_transaction_read_only is on for the whole server"
+                return extend(result, unhealthy(Cause.READ_ONLY, sentence), result.facts)
+        return result
 
     async def _probe_level(self, level: Level, connection: Connection, target: Target, progress: Progress) -> Result:
         probe = {Level.LIVENESS: _probe_liveness, Level.READINESS: self._probe_readiness, Level.DEEP: self._probe_deep}[level]
@@ -157,6 +169,7 @@ pg-lag:
 
     def _role_finding(self, name: str, *, in_recovery: bool, read_only: bool) -> Finding:
         role = self.options.role
+        self._may_reject_writes = role is Role.ANY and read_only and not in_recovery
         primary = "a read-only primary" if read_only else "a primary"
         actual = "a standby" if in_recovery else primary
         is_writable_primary = not in_recovery and not read_only
@@ -229,6 +242,11 @@ async def _probe_liveness(connection: Connection, target: Target, progress: Prog
     if await query_value(connection, bounded_sql("SELECT 1", progress.timeout_s), target.name) != 1:
         raise ProbeFailed(Reason.GARBAGE, f"{target.name} returned an unexpected result for SELECT 1")
     return Result(Status.HEALTHY, f"{target.name} is responding")
+
+
+async def _is_read_only_for_all(connection: Connection, target: Target, progress: Progress) -> bool:
+    progress.enter("querying why the server is read-only")
+    return bool(await query_value(connection, bounded_sql(_READ_ONLY_SQL, progress.timeout_s), target.name))
 
 
 def _is_silent(receiver: ReceiverFacts, timeout_s: float) -> bool:

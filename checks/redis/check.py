@@ -16,7 +16,7 @@ from agent.toolkit.option_types import Duration, Size
 from agent.toolkit.text import pluralise, size_text
 from checks.base import CheckOptions, Level, Result, Status
 from checks.default_level import DefaultLevelOptions
-from checks.findings import Cause, Finding, conclude, degraded, healthy, joined, trigger_status_of, unhealthy, worst_first
+from checks.findings import Cause, Finding, conclude, degraded, extend, healthy, joined, trigger_status_of, unhealthy, worst_first
 from checks.network import ProbeFailed, Progress, Reason, parse_host, unless_untestable, validated_by
 from checks.redis.access import AccessCheck, AccessOptions
 from checks.redis.client import DEFAULT_PORT, Refused, Session, Target, network_target, parse_url
@@ -117,16 +117,23 @@ cache:
             length = None
             if options.queue is not None and result.status is not Status.UNHEALTHY:
                 length = await read_queue(session, options.queue, options, progress)
+            if is_staged or self.level is Level.READINESS:
+                first = add_value(result, length)
+                progress.trigger_status = trigger_status_of(first)
+                if first.status is Status.UNHEALTHY:
+                    return first
             if is_staged:
-                liveness = add_value(result, length)
-                progress.trigger_status = trigger_status_of(liveness)
-                if liveness.status is Status.UNHEALTHY:
-                    return liveness
-                result = await self._probe_readiness(session, progress)
+                result = await options.after_liveness(result, self._probe_above_liveness(session, progress))
+            elif self.level is Level.READINESS:
+                result = await _with_write_findings(result, session, progress)
         return add_value(result, length)
 
+    async def _probe_above_liveness(self, session: Session, progress: Progress) -> Result:
+        result = await self._probe_readiness(session, progress)
+        return await _with_write_findings(result, session, progress) if self.level is Level.READINESS else result
+
     async def _probe_readiness(self, session: Session, progress: Progress) -> Result:
-        """Probe at readiness or deep."""
+        """Probe at readiness or deep. At readiness, rejected writes are left to the caller, because they must cause no action."""
         facts = await unless_untestable(_read_facts(session, progress))
         if isinstance(facts, Finding):
             return facts.result()
@@ -159,9 +166,7 @@ cache:
 
     async def _deep_findings(self, session: Session, facts: MeasuredFacts, progress: Progress) -> list[Finding]:
         latency_s, refusal = await _ping(session, progress)
-        if refusal is not None and facts.role is Role.REPLICA:  # it accepts no writes in any case
-            refusal = refusal._replace(status=Status.DEGRADED)
-        findings = worst_first((*([] if refusal is None else [refusal]), *self._findings(facts, latency_s)))
+        findings = worst_first((*_write_findings(facts, refusal), *self._findings(facts, latency_s)))
         rejects_writes = any(finding.status is Status.UNHEALTHY for finding in findings)
         if self.options.write_key is not None and facts.role is Role.MASTER and not rejects_writes:
             progress.enter("writing write_key")
@@ -175,12 +180,9 @@ cache:
         yield from self._lag_findings(facts)
         memory = facts.memory
         statistics = facts.statistics
-        if facts.is_out_of_memory:
-            yield unhealthy(Cause.OUT_OF_MEMORY, f"out of memory, so writes are rejected: {_memory_text(memory)}")
-        elif memory.limit_bytes and not memory.evicts and memory.used_bytes > memory.limit_bytes * ALMOST_FULL_SHARE:
+        is_almost_full = memory.limit_bytes and not memory.evicts and memory.used_bytes > memory.limit_bytes * ALMOST_FULL_SHARE
+        if is_almost_full and not facts.is_out_of_memory:
             yield degraded(Cause.MEMORY_ALMOST_FULL, f"memory is almost full: {_memory_text(memory)}")
-        if facts.role is Role.MASTER and statistics.min_slaves_good_slaves == 0:
-            yield unhealthy(Cause.TOO_FEW_STANDBYS, "writes are rejected because no replica is current (min-replicas-to-write)")
         if statistics.maxclients and (statistics.connected_clients or 0) > statistics.maxclients * ALMOST_FULL_SHARE:
             message = f"{statistics.connected_clients} of {statistics.maxclients} connections are in use. Raise maxclients"
             yield degraded(Cause.CONNECTIONS_ALMOST_EXHAUSTED, message)
@@ -219,6 +221,26 @@ async def _probe_liveness(session: Session, progress: Progress) -> Result:
     if refusal is None:
         return Result(Status.HEALTHY, f"{session.name} is responding")
     return refusal._replace(status=Status.DEGRADED).result()
+
+
+async def _with_write_findings(result: Result, session: Session, progress: Progress) -> Result:
+    """Return the result with the reasons for which the server rejects writes. A user that may not send PING reveals fewer."""
+    facts = result.facts
+    if isinstance(facts, MeasuredFacts) and result.status is not Status.UNHEALTHY:
+        reply = await unless_untestable(_ping(session, progress))
+        for finding in _write_findings(facts, None if isinstance(reply, Finding) else reply[1]):
+            result = extend(result, finding, facts)
+    return result
+
+
+def _write_findings(facts: MeasuredFacts, refusal: Finding | None) -> Iterator[Finding]:
+    """Yield each reason for which the server rejects writes. `refusal` is its error in reply to PING."""
+    if refusal is not None:
+        yield refusal._replace(status=Status.DEGRADED) if facts.role is Role.REPLICA else refusal  # a replica accepts no writes anyway
+    if facts.is_out_of_memory:
+        yield unhealthy(Cause.OUT_OF_MEMORY, f"out of memory, so writes are rejected: {_memory_text(facts.memory)}")
+    if facts.role is Role.MASTER and facts.statistics.min_slaves_good_slaves == 0:
+        yield unhealthy(Cause.TOO_FEW_STANDBYS, "writes are rejected because no replica is current (min-replicas-to-write)")
 
 
 async def _ping(session: Session, progress: Progress) -> tuple[float, Finding | None]:

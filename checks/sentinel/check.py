@@ -12,13 +12,14 @@ from typing import Annotated, ClassVar
 
 from pydantic import AfterValidator, Field
 
+from agent.toolkit.text import clean
 from checks.base import CheckOptions, Level, Measurement, Result, Status, Unit
 from checks.default_level import DefaultLevelOptions
 from checks.findings import Cause, Finding, alert_only, conclude, degraded, healthy, joined, unhealthy
 from checks.network import ProbeFailed, Progress, Reason, parse_host
 from checks.redis.access import AccessCheck, AccessOptions
 from checks.redis.client import Session
-from checks.sentinel.client import DEFAULT_PORT, read_facts, target_at
+from checks.sentinel.client import DEFAULT_PORT, read_facts, read_master_names, target_at
 from checks.sentinel.facts import SentinelFacts
 
 
@@ -28,7 +29,7 @@ class SentinelOptions(AccessOptions, DefaultLevelOptions):
     host: Annotated[str, AfterValidator(parse_host)]
     port: int = Field(default=DEFAULT_PORT, ge=1, le=65535)
     master: str = Field(default="mymaster", min_length=1)
-    """The master's name in sentinel.conf."""
+    """The master's name in sentinel.conf. A check with neither this key nor `level` tests every master."""
     tls: bool = False
 
 
@@ -73,15 +74,25 @@ cache-sentinel:
         async with self._session(progress) as session:
             if self.level is Level.LIVENESS:
                 return await _probe_liveness(session, progress)
-            if self.options.has_default_level:
-                progress.trigger_status = (await _probe_liveness(session, progress)).status
-            progress.enter(f"querying master {self.options.master}")
-            facts = await read_facts(session, self.options.master)
-        return self._evaluate(facts)
+            if not self.options.has_default_level:
+                return await self._probe_master(session, self.options.master, progress)
+            liveness = await _probe_liveness(session, progress)
+            progress.trigger_status = liveness.status
+            return await self.options.after_liveness(liveness, self._probe_masters(session, progress))
 
-    def _evaluate(self, facts: SentinelFacts) -> Result:
+    async def _probe_masters(self, session: Session, progress: Progress) -> Result:
+        """Probe `master`. If that is not set, return the worst result of the masters that the Sentinel monitors."""
+        progress.enter("listing the masters")
+        listed = [] if "master" in self.options.model_fields_set else await read_master_names(session)
+        results = [await self._probe_master(session, master, progress) for master in listed or [self.options.master]]
+        return min(results, key=lambda result: (result.status is not Status.UNHEALTHY, result.status is Status.HEALTHY))
+
+    async def _probe_master(self, session: Session, master: str, progress: Progress) -> Result:
+        progress.enter(f"querying master {clean(master)}")
+        return self._evaluate(clean(master), await read_facts(session, master))
+
+    def _evaluate(self, master: str, facts: SentinelFacts) -> Result:
         name = self._target.name
-        master = self.options.master
         if facts.is_down:
             message = f"{name} reports that a quorum of Sentinels considers {master} at {facts.master} down"
             return unhealthy(Cause.PRIMARY_DOWN, message).result(facts)

@@ -9,9 +9,10 @@ from agent.toolkit.hosts import with_port
 from agent.toolkit.text import clean
 from checks.network import ProbeFailed, Reason
 from checks.redis.client import Refused, Session, Target
-from checks.sentinel.facts import SentinelFacts, parse_facts
+from checks.sentinel.facts import SentinelFacts, parse_facts, parse_pairs
 
 DEFAULT_PORT = 26379
+MAX_MASTERS = 20
 UNKNOWN_MASTER = "no such master"
 
 
@@ -40,6 +41,15 @@ async def read_facts(session: Session, master: str) -> SentinelFacts:
         return parse_facts(address, master_reply, replicas, info, refusal)
     except (ValueError, KeyError):
         raise ProbeFailed(Reason.GARBAGE, f"{session.name} did not send a valid Sentinel response") from None
+
+
+async def read_master_names(session: Session) -> list[str]:
+    """Return the names of the first MAX_MASTERS masters, or none if this user may not list them."""
+    (reply,) = await session.pipeline(("SENTINEL", "MASTERS"))
+    try:
+        return sorted(parse_pairs(master)["name"] for master in reply)[:MAX_MASTERS] if isinstance(reply, list) else []
+    except (ValueError, KeyError):
+        return []
 
 
 def _explain_refusal(error: Refused, session: Session, master: str) -> ProbeFailed:

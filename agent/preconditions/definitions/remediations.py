@@ -38,5 +38,6 @@ def confirming_levels(context: Context) -> Iterator[Observation]:
     for name, remediation in context.configuration.remediations.items():
         for check in sorted(remediation.confirm.keys() & context.configuration.checks.keys()):
             entry = context.configuration.checks[check]
-            if isinstance(entry.options, DefaultLevelOptions) and entry.options.tests_liveness_first(entry.level):
+            is_staged = isinstance(entry.options, DefaultLevelOptions) and entry.options.tests_liveness_first(entry.level)
+            if is_staged and entry.type not in ("http", "systemd"):  # no level makes these confirm more
                 yield failed(f"{name}/{check}", f"checks.{check}, which confirms remediation {name}, has no level")

@@ -11,6 +11,7 @@ import pytest
 from checks.base import Level, Result, RunLog, Status
 from checks.docker import DockerCheck, DockerFacts, DockerOptions, ServiceFacts
 from checks.state_file import StateFile
+from tests.integration.checks.test_default_level import outcome
 from tests.polling import eventually_async
 from tests.servers.docker import IMAGE, DockerServer
 
@@ -59,6 +60,18 @@ async def test_failing_docker_health_check_fails_readiness_only(engine: DockerSe
     assert (await probe(make_check(engine))).status is Status.HEALTHY, "it is alive"
     ready = await probe(make_check(engine, Level.READINESS))
     assert (ready.status, ready.sentence) == (Status.UNHEALTHY, "job is running, but its Docker health check is failing")
+
+
+@pytest.mark.parametrize("target", [{"container": "job"}, {"compose_service": "shop/job"}])
+@pytest.mark.parametrize(("interval", "health", "status"), [("100ms", "unhealthy", "unhealthy"), ("1h", "starting", "degraded")])
+async def test_health_check_counts_without_level_but_causes_no_action(
+    engine: DockerServer, target: dict[str, str], interval: str, health: str, status: str
+) -> None:
+    labels = [f"--label=com.docker.compose.{label}" for label in ("project=shop", "service=job", "oneoff=False")]
+    engine.create("job", "exec sleep 600", "--health-cmd=exit 1", f"--health-interval={interval}", "--health-retries=2", *labels)
+    engine.cli("start", "job")
+    await eventually_async(lambda: engine.cli("inspect", "--format={{.State.Health.Status}}", "job") == health, 30)
+    assert (await outcome(type="docker", host=engine.host, **target))[::2] == (status, "healthy")
 
 
 async def test_restarts_and_an_unexpected_image_are_reported(engine: DockerServer) -> None:

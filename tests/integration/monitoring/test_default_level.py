@@ -1,4 +1,4 @@
-"""A check without `level` reports all that it tests, and triggers actions only by its liveness test. Real agents and a real Traefik."""
+"""A check without `level` reports all that it tests, and triggers actions only by its liveness test. Real agents and servers."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from agent.demo.throwaway_postgres import free_port
 from tests.bench.service_agents import service_agents
 from tests.plugins.left_out import require_part
 from tests.polling import eventually_async, holds_async
+from tests.servers.redis import RedisServer
 from tests.servers.traefik import TraefikServer
 
 pytestmark = pytest.mark.extended
@@ -67,3 +68,39 @@ async def test_deeper_failure_closes_the_gate_but_neither_causes_nor_prevents_a_
             await eventually_async(lambda: is_state(standby, leader, ["unhealthy"], ["closed"]))
             servers[leader].kill()
             await eventually_async(lambda: is_state(standby, standby, ["unhealthy"], ["closed"]))
+
+
+async def test_redis_that_is_out_of_memory_closes_the_gate_but_causes_no_failover(tmp_path: Path) -> None:
+    api = {node: f"127.0.0.1:{free_port()}" for node in ("a", "b")}
+
+    async def state(node: str) -> tuple:
+        status = await client.fetch_status(api[node])
+        return (status.groups[0].leader, status.checks[0].status, status.gates[0].state) if status and status.groups else (None,) * 3
+
+    async def healthy_leader() -> str | None:
+        leader, *rest = await state("a")
+        return leader if rest == ["healthy", "open"] else None
+
+    with RedisServer(require_part("Redis")) as first, RedisServer(require_part("Redis")) as second:
+        servers = {"a": first, "b": second}
+        members = {node: {"health": [node]} for node in api}
+        configuration = {
+            "coordination": {"local": {"path": str(tmp_path / "store.sqlite")}},
+            "nodes": {node: {"api": address} for node, address in api.items()},
+            "defaults": {"every": "500ms"},
+            "checks": {node: {"type": "redis", "on": [node], "host": "127.0.0.1", "port": server.port} for node, server in servers.items()},
+            "gates": {"deploy": {"needs": ["a", "b"], "hold": "1s"}},
+            "groups": {"queue": {"engine": "service", "members": members, "service": {"runs": "everywhere"}}},
+        }
+        async with service_agents() as agents:
+            for node, server in servers.items():
+                server.start()
+                agents.start(node, configuration)
+            leader = await eventually_async(healthy_leader)
+            servers[leader].do("CONFIG", "SET", "maxmemory", "1")
+
+            async def is_reported() -> bool:
+                return await state(leader) == (leader, "unhealthy", "closed")
+
+            await eventually_async(is_reported)
+            await holds_async(is_reported, 12.0, "the leader stays")

@@ -50,7 +50,7 @@ remediations: {fix: {matchers: [alertname=Down], node: a, confirm: {disk: 1}, st
 """
     checks = parse(DEFAULTS + users, "quorate.yaml", {}).checks
     assert checks == parse(DEFAULTS, "quorate.yaml", {}).checks
-    assert [entry.level for entry in checks.values()] == ["deep", "liveness", "liveness", "readiness"]
+    assert [entry.level for entry in checks.values()] == ["deep", "liveness", "readiness", "readiness"]
 
 
 @pytest.mark.parametrize(
@@ -71,15 +71,17 @@ def test_options_that_the_level_ignores_are_found_in_a_file_that_loads(entry: st
 @pytest.mark.parametrize(
     ("entry", "level"),
     [
-        ("type: postgres, dsn: host=db, role: any, query: SELECT 1", "liveness"),
+        ("type: postgres, dsn: host=db, role: any, query: SELECT 1", "readiness"),
         ("type: postgres, dsn: host=db, role: primary", "readiness"),
         ("type: postgres, dsn: host=db, role: primary, max_lag: 1MiB", "deep"),
         ("type: cloudspace, cloudspace: east, provider: {type: kubernetes}", "readiness"),
-        ("type: docker, container: shop, image: shop", "liveness"),
-        ("type: http, url: 'https://shop', degraded_before_expiry: 1h", "liveness"),
+        ("type: docker, container: shop, image: shop", "readiness"),
+        ("type: ping, host: db", "liveness"),
+        ("type: etcd, level: liveness, url: 'http://db'", "liveness"),
+        ("type: http, url: 'https://shop', degraded_before_expiry: 1h", "readiness"),
     ],
 )
-def test_default_level_is_the_lowest_that_tests_every_option(entry: str, level: str) -> None:
+def test_default_level_is_readiness_unless_an_option_needs_more(entry: str, level: str) -> None:
     assert parse(f"checks: {{it: {{{entry}}}}}", "quorate.yaml", {}).checks["it"].level == level
 
 

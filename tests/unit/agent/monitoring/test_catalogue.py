@@ -42,7 +42,7 @@ def test_each_check_is_built_with_its_type_and_options() -> None:
     gate, web = catalogue_of(parse_checks(), "pg1")
     assert isinstance(gate.check, TcpCheck)
     assert isinstance(web.check, HttpCheck)
-    assert gate.check.level is Level.LIVENESS
+    assert gate.check.level is Level.READINESS
     assert gate.check.options.address == "127.0.0.1:1"
 
 

@@ -7,7 +7,7 @@ import pytest
 from pydantic import ValidationError
 
 from checks.base import Level, Status
-from checks.redis.check import RedisCheck, RedisOptions
+from checks.redis.check import RedisCheck, RedisOptions, _write_findings
 from checks.redis.facts import LinkFacts, MemoryFacts, ReplicaFacts, Role
 from checks.redis.statistics import MeasuredFacts, parse_measured
 
@@ -104,7 +104,7 @@ def test_replication_lag_and_silence_are_reported() -> None:
 )
 def test_only_a_primary_that_rejects_writes_is_unhealthy(policy: str, changes: dict[str, Any], expected: list[object]) -> None:
     facts = replace(MASTER, memory=MemoryFacts(101, 100, policy), **changes)
-    assert [(finding.status, finding.cause) for finding in check()._findings(facts, 0.0)] == expected
+    assert [(finding.status, finding.cause) for finding in (*_write_findings(facts, None), *check()._findings(facts, 0.0))] == expected
 
 
 def test_memory_disk_and_latency_problems_are_reported() -> None:

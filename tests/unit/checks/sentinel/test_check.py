@@ -22,7 +22,7 @@ def options_at(host: str, port: int) -> dict[str, object]:
 
 
 def verdict(facts: SentinelFacts, level: Level = Level.DEEP) -> tuple[Status, str]:
-    result = SentinelCheck(level, SentinelOptions(host="h"))._evaluate(facts)
+    result = SentinelCheck(level, SentinelOptions(host="h"))._evaluate("mymaster", facts)
     return result.status, result.sentence.removeprefix("Sentinel at h:26379 ")
 
 

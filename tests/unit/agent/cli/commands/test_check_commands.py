@@ -28,7 +28,7 @@ def probe_results(monkeypatch: pytest.MonkeyPatch) -> dict[str, Result]:
 def test_healthy_check_exits_0(quorate: Run, config: Path) -> None:
     result = quorate("check", "--config", config, "--node", "pg1")
     assert (result.code, result.err) == (0, "")
-    assert [text in result.out for text in ("answers", "tcp", "liveness", "healthy")] == [True] * 4
+    assert [text in result.out for text in ("answers", "tcp", "readiness", "healthy")] == [True] * 4
 
 
 def test_unhealthy_check_exits_2(quorate: Run, config: Path) -> None:

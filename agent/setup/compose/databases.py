@@ -169,8 +169,7 @@ def _redis_check(draft: StackDraft, service: Service) -> Keys | None:
         return check
     master = _directive(service, settings, "sentinel +monitor") or bitnami.get("REDIS_MASTER_SET") or ("mymaster" if bitnami else "")
     if not master:
-        draft.remark(service.name, "the name of its master was not found; set `master` and `level: deep` in its check")
-        return check | {"level": "liveness"}
+        return {key: value for key, value in check.items() if key != "level"}  # it then tests every master
     return check | {"master": master}
 
 

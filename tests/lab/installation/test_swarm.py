@@ -127,10 +127,10 @@ def test_replicas_are_counted_from_the_tasks() -> None:
         expect_reports(web="2 of 2 replicas")
         manager.shell("docker pause $(docker ps -qf name=web)")
         expect_reports(
-            proxy="1 of 2 replicas of proxy are running: task: non-zero exit (1)",
+            proxy="1 of 2 replicas of proxy are ready: task: non-zero exit (1)",
             prune="0 of 1 replicas",
             job="1 of 1 replicas",
-            web="1 of 2 replicas of web are running: a container is paused",
+            web="1 of 2 replicas of web are ready: a container is paused",
         )
         manager.shell("docker unpause $(docker ps -qf name=web)")
         worker.shell("docker pause $(docker ps -qf name=web)")

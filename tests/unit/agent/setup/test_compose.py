@@ -302,3 +302,8 @@ def test_only_a_service_that_shows_no_sign_of_running_for_long_may_exit(tmp_path
     signs = {"base": {}, "a": {"restart": "always"}, "b": {"ports": [80, 81]}, "c": {"healthcheck": {"test": "true"}}, "d": {"scale": 2}}
     checks = checks_of(tmp_path, {name: {"image": "shop"} | keys for name, keys in signs.items()}, {})
     assert {name: check.get("may_exit_within") for name, check in checks.items()} == dict.fromkeys("abcd") | {"base": "30s"}
+
+
+def test_sentinel_whose_master_is_not_named_is_tested_beyond_liveness(tmp_path: Path) -> None:
+    (tmp_path / "compose.yaml").write_text("services: {one: {image: redis, command: redis-server --sentinel}}")
+    assert draft_checks(read_project([tmp_path / "compose.yaml"])).checks["one"] == {"type": "sentinel", "host": "one", "port": 26379}

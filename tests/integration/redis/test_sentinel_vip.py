@@ -191,6 +191,16 @@ def test_vip_expires_when_it_cannot_be_renewed() -> None:
         eventually(lambda: not lab.has_vip(lab.master), 10, "a master whose agent is dead loses the VIP")
 
 
+@pytest.mark.extended
+def test_vip_that_the_network_does_not_deliver_is_reported() -> None:
+    with running_lab() as lab:
+        lab.hosts["r2"].run(["ip", "neighbour", "replace", VIP, "lladdr", "02:00:00:00:00:01", "dev", "eth0", "nud", "permanent"])
+        logs = [lab.network.directory / f"{name}.log" for name in ("r2", "r3")]
+        eventually(lambda: "r2 reaches r1 at its own address, but not at the VIP" in logs[0].read_text(), 120, "r2 reports it")
+        assert "at its own address" not in logs[1].read_text()
+        assert lab.master == "r1"
+
+
 def test_sentinel_scripts_notify_the_agent() -> None:
     scripts = f"sentinel notification-script {MASTER} {{folder}}/event\nsentinel client-reconfig-script {MASTER} {{folder}}/event\n"
     with running_lab(scripts) as lab:

@@ -36,7 +36,8 @@ from actions.postgres.instance import SLOT_PREFIX, PostgresInstance, Upstream, s
 from actions.postgres.lifecycle import Start, Stop, standby_settings
 from actions.postgres.misplaced_data import refuse_nested_cluster
 from actions.postgres.offline import read_offline, read_setting
-from actions.postgres.own_files import MAIN_CONFIG
+from actions.postgres.own_files import MAIN_CONFIG, log_directories
+from actions.postgres.own_logs import delete_logs, move_logs
 from actions.postgres.process import current_postmaster, kill_leftovers
 from actions.postgres.replication import (
     Follow,
@@ -225,7 +226,7 @@ class Rewind(_Rejoin):
     def _restore_configuration(self, facts: UpstreamFacts) -> None:
         data_dir = self.instance.data_dir
         files.seal(data_dir)
-        saved_files.restore_own_files(data_dir)
+        saved_files.restore_own_files(data_dir, self.instance.config_file)
         files.write_role_settings(data_dir, standby_settings(self.instance, self.upstream, facts.slot))
 
     async def _require_upstream_wal(self, facts: UpstreamFacts) -> None:
@@ -284,7 +285,7 @@ class Copy(_Rejoin):
             await self._fetch()
             await in_thread(self._finish_copy, facts)
         await guard.step("swap")
-        await in_thread(swap, instance.data_dir)
+        await in_thread(swap, instance.data_dir, instance.config_file)
         await self._start_and_follow(facts, guard)
 
     async def _stop(self, guard: Guard) -> None:
@@ -404,6 +405,7 @@ class Copy(_Rejoin):
         """Give the copy standby.signal and this member's configuration and role settings, and then mark it complete."""
         staging = staging_directory(self.instance.data_dir)
         files.seal(staging)
+        delete_logs(staging, log_directories(staging, self.instance.config_file))
         saved_dir = saved_files.saved_files_dir(self.instance.data_dir)
         own_dir = saved_dir if saved_dir.is_dir() else self.instance.data_dir
         if own_dir == saved_dir:
@@ -510,14 +512,16 @@ def is_swap_unfinished(data_dir: Path) -> bool:
     return (staging_directory(data_dir) / COMPLETE_MARKER).is_file() and not files.is_initialised(data_dir)
 
 
-def swap(data_dir: Path) -> None:
+def swap(data_dir: Path, config_file: Path | None = None) -> None:
     """Replace the old files with those of the complete copy. If interrupted, the data cannot be started, and a retry finishes the swap."""
     staging = staging_directory(data_dir)
     if not (staging / COMPLETE_MARKER).is_file():
         raise ActionError(f"the base backup in {staging} is incomplete, so the old data was not removed")
     if not (staging / MOVING_MARKER).exists():
-        clear_data_dir = replaced_data.set_aside if replaced_data.is_protected(data_dir) else _remove_old_data
-        clear_data_dir(data_dir, staging)
+        if replaced_data.is_protected(data_dir):
+            replaced_data.set_aside(data_dir, staging)
+        else:
+            _remove_old_data(data_dir, staging, config_file)
         files.write_durably(staging / MOVING_MARKER, b"")
     replaced_data.release(data_dir)
     names = {entry.name for entry in staging.iterdir()} - {COMPLETE_MARKER, MOVING_MARKER, "global"}
@@ -530,9 +534,10 @@ def swap(data_dir: Path) -> None:
     shutil.rmtree(staging)
 
 
-def _remove_old_data(data_dir: Path, staging: Path) -> None:
-    """Remove everything except the copy and lost+found. The control file is removed first, durably."""
+def _remove_old_data(data_dir: Path, staging: Path, config_file: Path | None) -> None:
+    """Remove everything except the copy and lost+found, and give the copy the logs. The control file is removed first, durably."""
     _remove_control_file(data_dir)
+    move_logs(data_dir, staging, log_directories(data_dir, config_file))
     external_directories.remove_linked_files(data_dir)
     for entry in data_dir.iterdir():
         if entry == staging or entry.name == "lost+found":

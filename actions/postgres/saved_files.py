@@ -1,4 +1,4 @@
-"""Preserve a member's own configuration files and certificates while pg_rewind or a base backup brings those of the source.
+"""Preserve a member's own configuration files, certificates and logs while pg_rewind or a base backup brings those of the source.
 
 They are kept beside the data directory, because pg_rewind removes files that the source lacks. That directory also marks a rewind in
 progress. An interrupted pg_rewind leaves a cluster that would start but be corrupt, and running it again does not repair that (it may have
@@ -16,8 +16,12 @@ from pathlib import Path
 
 from actions.ownership import set_owner_like
 from actions.postgres.files import read_bytes, write_durably
-from actions.postgres.own_files import own_files
+from actions.postgres.own_files import log_directories, own_files
+from actions.postgres.own_logs import delete_logs, move_logs
 from agent.toolkit.files import open_descriptor, sync_directory
+
+SAVED_LOGS = "quorate-logs"
+"""The subdirectory to which the log files are moved."""
 
 
 def saved_files_dir(data_dir: Path) -> Path:
@@ -38,11 +42,15 @@ def save_own_files(data_dir: Path, config_file: Path | None = None) -> None:
     copy_own_files(data_dir, temporary, config_file)
     temporary.rename(directory)
     sync_directory(directory.parent)
+    with contextlib.suppress(OSError):  # the logs may not fit on that file system, which is no reason to leave the member out of the group
+        make_private_directory(directory / SAVED_LOGS, data_dir.stat())
+        move_logs(data_dir, directory / SAVED_LOGS, log_directories(data_dir, config_file))
 
 
-def restore_own_files(data_dir: Path) -> None:
-    """Restore the saved files, and remove the source's configuration files and certificates that this member did not have."""
+def restore_own_files(data_dir: Path, config_file: Path | None = None) -> None:
+    """Restore the saved configuration. Remove the source's logs, and those of its other files that this member did not have."""
     directory = saved_files_dir(data_dir)
+    delete_logs(data_dir, log_directories(data_dir, config_file))
     for name in own_files(data_dir):
         if not os.path.lexists(directory / name):
             (data_dir / name).unlink(missing_ok=True)
@@ -52,13 +60,15 @@ def restore_own_files(data_dir: Path) -> None:
 def copy_saved_files(data_dir: Path, target: Path) -> None:
     """Copy all saved files to `target`. Their configuration cannot name them, because it may have absolute paths."""
     directory = saved_files_dir(data_dir)
-    _copy(directory, target, [str(path.relative_to(directory)) for path in directory.rglob("*") if path.is_symlink() or path.is_file()])
+    names = (path.relative_to(directory) for path in directory.rglob("*") if path.is_symlink() or path.is_file())
+    _copy(directory, target, [str(name) for name in names if name.parts[0] != SAVED_LOGS])
 
 
 def discard_saved_files(data_dir: Path) -> None:
-    """Remove the saved files, which marks the data directory as complete again."""
+    """Put the logs back and remove the saved files, which marks the data directory as complete again."""
     directory = saved_files_dir(data_dir)
     if directory.is_dir():
+        move_logs(directory / SAVED_LOGS, data_dir, (".",))
         discarded = directory.with_name(f"{directory.name}-draft")
         shutil.rmtree(discarded, ignore_errors=True)
         directory.rename(discarded)  # atomic, so that a partly removed directory is never restored from

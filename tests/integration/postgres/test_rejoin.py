@@ -141,6 +141,38 @@ async def test_replay_before_a_rewind_may_take_longer_than_the_timeouts_while_it
         await assert_rejoined(diverged)
 
 
+@pytest.mark.parametrize("attempts", ["rewind", "copy", "failed rewind, rewind", "interrupted rewind, copy"])
+async def test_member_keeps_its_own_logs_in_the_data_directory(attempts: str) -> None:
+    async with AsyncExitStack() as stack:
+        diverged = await make_diverged_pair(stack, VERSIONS[0], config_inside=attempts == "copy")
+        directories = ("log", "pg_log/today")
+        for node in (diverged.old, diverged.new):
+            with node.server.config_file.open("a") as file:
+                file.write("log_directory = pg_log\n")
+            for directory in directories:
+                (node.server.data_dir / directory).mkdir(parents=True)
+                for name in ("postgresql-Mon.log", f"{node.instance.node}.log"):
+                    (node.server.data_dir / directory / name).write_text(node.instance.node)
+            for top in ("log", "pg_log"):
+                for path in (node.server.data_dir / top, *(node.server.data_dir / top).rglob("*")):
+                    chown_to_os_user(path)
+        if attempts.startswith("failed"):
+            with pytest.raises(ActionError, match="pg_rewind failed"):
+                await rewind(diverged, rewind=Login("plain", PASSWORDS["plain"])).apply(diverged.old.guard)
+        if attempts.startswith("interrupted"):
+            with pytest.raises(Crash):
+                await rewind(diverged).apply(crash_at("settings")[0])
+            await diverged.old.session.disconnect()
+        await diverged.old.do(copy(diverged) if attempts.endswith("copy") else rewind(diverged))
+        await assert_rejoined(diverged)
+        for directory in directories:
+            logs = {path.name: path.read_text() for path in (diverged.old.server.data_dir / directory).iterdir()}
+            if attempts.startswith("interrupted"):  # it is then unknown whose files these are, so none is deleted
+                assert logs.pop("new.log") == "new"
+            assert logs == {"postgresql-Mon.log": "old", "old.log": "old"}
+            assert (diverged.old.server.data_dir / directory).stat().st_uid == diverged.old.server.data_dir.stat().st_uid
+
+
 async def test_rewind_keeps_local_configuration_files_in_the_data_directory() -> None:
     async with AsyncExitStack() as stack:
         diverged = await make_diverged_pair(stack, VERSIONS[0], config_inside=True)

@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from actions.base import ActionError
+from actions.instance import Login
 from actions.instance_process import Process
 from actions.ownership import replace_file
 from actions.redis.instance import NO_UPSTREAM
@@ -37,6 +38,7 @@ MAX_HISTORY_ENTRIES = 32
 LEADER = "leader"
 STANDBY = "standby"
 REPLICAOF = frozenset({"replicaof", "slaveof"})
+UPSTREAM_LOGIN = frozenset({"masteruser", "masterauth", "primaryuser", "primaryauth"})
 MAX_FILE_BYTES = 1 << 22
 MAX_CACHED_FILES = 8
 
@@ -62,12 +64,27 @@ def is_sealed(config_file: Path) -> bool:
 
 def seal(config_file: Path) -> None:
     """Durably configure the server as a replica without an upstream. All other lines are kept."""
+    _replace_directives(config_file, REPLICAOF, [f"replicaof {NO_UPSTREAM[0]} {NO_UPSTREAM[1]}"])
+
+
+def save_upstream(config_file: Path, host: str, port: int, login: Login) -> None:
+    """Durably configure the server as a replica of this upstream. All other lines are kept, unlike by CONFIG REWRITE."""
+    lines = [] if login.password is None else [f"masteruser {_quoted(login.user)}", f"masterauth {_quoted(login.password)}"]
+    _replace_directives(config_file, REPLICAOF | UPSTREAM_LOGIN if lines else REPLICAOF, [*lines, f"replicaof {host} {port}"])
+
+
+def _replace_directives(config_file: Path, names: frozenset[str], lines: list[str]) -> None:
     with lock_of(config_file):
         previous = read(config_file)
-        other_lines = [line for line in previous.splitlines() if _split_directive(line)[:1] not in [[name] for name in REPLICAOF]]
-        text = "\n".join([*other_lines, f"replicaof {NO_UPSTREAM[0]} {NO_UPSTREAM[1]}", ""])
+        other_lines = [line for line in previous.splitlines() if names.isdisjoint(_split_directive(line)[:1])]
+        text = "\n".join([*other_lines, *lines, ""])
         if text != previous:
             replace(config_file.resolve(), text, durable=True)
+
+
+def _quoted(value: str) -> str:
+    escaped = re.sub(rb'[^ -~]|["\\]', lambda match: b"\\x%02x" % ord(match[0]), value.encode("utf-8", "surrogateescape"))
+    return f'"{escaped.decode()}"'
 
 
 @functools.lru_cache(maxsize=MAX_CACHED_FILES)

@@ -1,7 +1,8 @@
 """Promote a Redis replica, and set or remove its upstream.
 
-Promote is the only code in quorate that makes Redis accept writes: REPLICAOF NO ONE, in memory only, after the file has been sealed. It
-never runs CONFIG REWRITE, which would write the primary role to disk. Follow does, so that a restarted replica continues to replicate.
+Promote is the only code in quorate that makes Redis accept writes: REPLICAOF NO ONE, in memory only, after the file has been sealed.
+Follow writes the upstream to the file, so that a restarted replica continues to replicate. Neither runs CONFIG REWRITE, which would write
+the primary role to disk, and undo the edits that wait for a restart.
 Redis itself chooses between a partial resync and a full synchronisation.
 
 A replication ID is random. The leader publishes its timeline in its process title (visible in `ps`, and over the network with CONFIG GET).
@@ -24,7 +25,7 @@ from actions.redis.aof_position import last_position
 from actions.redis.files import HistoryEntry
 from actions.redis.instance import NO_UPSTREAM, Address, RedisInstance, Upstream
 from actions.redis.process import find_server
-from actions.redis.session import RedisRefused, RedisSession, connected
+from actions.redis.session import RedisSession, connected
 from agent.toolkit.polling import Polling
 from agent.toolkit.threads import in_thread
 
@@ -123,10 +124,8 @@ class Follow(RedisAction[None]):
             info = await session.info()
             if info["role"] != "slave":
                 raise ActionError(f"cannot follow {self.upstream.node}: the local Redis is a primary")
-            was_demoted = False
             if not self._is_replicating(info):
                 await guard.step("follow")
-                was_demoted = _TITLE_TIMELINE.search(await read_setting(session, TITLE_SETTING)) is not None
                 await session.execute(
                     "REPLICAOF", *NO_UPSTREAM
                 )  # changing the credentials during a handshake would hang it for repl-timeout
@@ -140,10 +139,8 @@ class Follow(RedisAction[None]):
             await _record_standby_role(instance)
             async with guard.wait.scope():
                 await Polling(None, POLL_S).until(self.is_done)
-            if was_demoted:
-                return  # its restart may follow, to apply an edit of the file or to discard changes that are only in memory
-            with contextlib.suppress(RedisRefused):  # It is loading, or only the agent may write the file. The file is sealed either way.
-                await session.execute("CONFIG", "REWRITE")
+        with contextlib.suppress(ActionError, OSError):  # the file is sealed either way
+            await in_thread(files.save_upstream, instance.config_file, self.upstream.host, self.upstream.port, instance.replication)
 
     def timeout_reason(self) -> str:
         return f"the replication link to {self.upstream.node} is still down. See the Redis log"

@@ -44,7 +44,7 @@ from agent.engines.contract import RuntimeChanges
 from agent.engines.instances import log_of, login_of, upstream_of
 from agent.engines.redis.inventory import DisabledByRun, read_inventory
 from agent.engines.redis.reader import RedisReader, server_of
-from agent.engines.redis.runtime_changes import read_changes, read_edits, reapply, record_rewrite, record_start
+from agent.engines.redis.runtime_changes import read_changes, read_edits, reapply, record_start
 from agent.toolkit.polling import Polling
 from agent.toolkit.reloading_files import FileSignature, signature_of
 from agent.toolkit.restarting import repeat
@@ -330,11 +330,7 @@ class RedisAdapter:
             process = await in_thread(find_server, self._instance.data_dir)
             previous_id = parse_info(await self._reader.info(TIMELINE_QUERY_TIMEOUT_S)).replication_id
             self._sync_source = None if entry is None else SyncSource(process, previous_id, action.upstream, entry)
-        has_edits = self._inventory is not None and bool(self._inventory.pending_restart)
         await action.apply(guard)
-        if not has_edits:
-            await in_thread(record_rewrite, self._instance)
-            self._inventory_due.set()
 
     async def promote(
         self, sync_names: tuple[str, ...] | None, promotions: tuple[Promotion, ...], guard: Guard, *, may_start_alone: bool = False

@@ -72,16 +72,6 @@ async def _file_digests(instance: RedisInstance) -> file_edits.Digests:
     return {}
 
 
-def record_rewrite(instance: RedisInstance) -> None:
-    """Record redis.conf again, because the agent's CONFIG REWRITE may have renamed or dropped old directives. Blocks."""
-    with contextlib.suppress(ActionError, OSError, ValueError, KeyError, TypeError):
-        record = json.loads(files.read(instance.data_dir / START_FILE))
-        name = str(instance.config_file)
-        if name in record["files"]:
-            record["files"][name] = file_edits.digests_of(file_edits.read_lines(instance))[name]
-            files.replace(instance.data_dir / START_FILE, json.dumps(record), durable=False)
-
-
 async def read_edits(instance: RedisInstance) -> Edits:
     """Compare the server's files with those at its start."""
     try:

@@ -1,12 +1,15 @@
-"""The edits of redis.conf that wait for a restart, although Redis itself rewrites that file."""
+"""The edits of redis.conf that wait for a restart, although quorate, or an operator's CONFIG REWRITE, changes that file."""
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from actions.instance import Login
 from actions.redis.lifecycle import Start
 from agent.decision.view import Inventory
 from agent.engines.redis.adapter import RedisAdapter
@@ -100,23 +103,35 @@ async def test_a_saved_change_of_passwords_is_no_edit(agent: tuple[RedisMember, 
 
 
 @ON_BOTH
-async def test_rewrite_of_a_replica_that_follows_is_no_edit(redis_binary: Path) -> None:
-    """Valkey drops or renames these lines of Debian's redis.conf."""
-    with (
-        RedisMember(redis_binary, "a") as primary,
-        RedisMember(redis_binary, "b", {"dynamic-hz": "yes", "slowlog-max-len": "128"}) as redis,
-    ):
+async def test_replica_that_begins_to_follow_keeps_a_pending_edit_and_saves_its_upstream(redis_binary: Path) -> None:
+    password = 'a "b" \\n é#'
+    with RedisMember(redis_binary, "a") as primary, RedisMember(redis_binary, "b", {"maxmemory": "50mb"}) as redis:
         await primary.do(Start(primary.instance))
         await primary.ask("REPLICAOF", "NO", "ONE")
-        adapter = RedisAdapter(redis.instance, {"a": primary.upstream}, {"a": primary.instance.local}, 1.0)
+        await primary.ask("ACL", "SETUSER", "replica", "on", f">{password}", "+@all")
+        instance = replace(redis.instance, replication=Login("replica", password))
+        adapter = RedisAdapter(instance, {"a": primary.upstream}, {"a": primary.instance.local}, 1.0)
         adapter.start_upkeep()
         try:
             await adapter.start(redis.guard)
+            append(redis, "maxmemory 60mb")
             await adapter.follow("a", redis.guard)
-            assert "REWRITE" in redis.instance.config_file.read_text()
-            assert (await inventory_of(adapter)).pending_restart == ()
+            assert (await inventory_of(adapter)).pending_restart == ("maxmemory",)
+            await adapter.stop(redis.guard)
         finally:
             await adapter.close()
+
+        async def has_replica() -> bool:
+            return "user=replica" in str(await primary.ask("CLIENT", "LIST", "TYPE", "replica"))
+
+        await primary.ask("CLIENT", "KILL", "TYPE", "replica")
+        server = await asyncio.create_subprocess_exec(instance.program, instance.config_file)  # as without quorate
+        try:
+            await eventually_async(has_replica)
+            assert f"maxmemory:{60 << 20}" in str(await redis.ask("INFO", "memory"))
+        finally:
+            server.kill()
+            await server.wait()
 
 
 async def test_edits_of_a_server_that_the_agent_did_not_start_are_unknown(agent: tuple[RedisMember, RedisAdapter]) -> None:

@@ -155,7 +155,7 @@ groups:
       - alert: QuorateStuck
         expr: |
           max by (group, situation, instance) (quorate_group_situation{
-            situation=~"blind|unformed|promoting|crashed|hung|unfenced|stepping_down|rejoining|recovering|silent|called_unusable|vacant|expired|awaiting_site"}) == 1
+            situation=~"not_admitted|blind|unformed|promoting|crashed|hung|unfenced|stepping_down|rejoining|recovering|silent|called_unusable|vacant|expired|awaiting_site"}) == 1
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -12,6 +12,7 @@ from functools import lru_cache
 from agent.coordination.values import DECODE_CACHE_SIZE
 from agent.decision.findings import Source, caution_of, fault
 from agent.decision.lease import member_key
+from agent.decision.ownership import Credential
 from agent.decision.transaction import Operation, Verb
 from agent.decision.view import MemberView
 from agent.toolkit.codec import CodecError, dumps, from_json, loads, to_json
@@ -44,6 +45,8 @@ class Heartbeat:
     armed_fences: tuple[str, ...] = ()
     host: str = ""
     """The agent's host, for display. A copied file or a cloned host can give two agents the same name."""
+    credential: Credential | None = None
+    """None unless the agent is confirmed to belong to the group's owner."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,6 +67,7 @@ class _Extras:
     host: str = ""
     caution: str = ""
     """The member's findings, as agents up to 0.4.0 write and read them."""
+    credential: Credential | None = None
 
 
 def heartbeat_operation(group: str, heartbeat: Heartbeat) -> Operation:
@@ -74,7 +78,7 @@ def heartbeat_operation(group: str, heartbeat: Heartbeat) -> Operation:
 def encode_heartbeat(heartbeat: Heartbeat) -> bytes:
     member = heartbeat.member
     vips = tuple(_StoredVip(vip.name, vip.present, vip.conflicting_mac, vip.sentence) for vip in member.vips)
-    extras = _Extras(heartbeat.beat, heartbeat.armed_fences, vips, heartbeat.host, caution_of(member.findings))
+    extras = _Extras(heartbeat.beat, heartbeat.armed_fences, vips, heartbeat.host, caution_of(member.findings), heartbeat.credential)
     stored = {field.name: item for field in fields(extras) if (item := getattr(extras, field.name)) != field.default}
     stored |= {key: item for field, key in _PUBLISHED if (item := getattr(member, field.name)) != field.default}
     return dumps(stored)
@@ -93,4 +97,4 @@ def decode_heartbeat(node: str, value: bytes) -> Heartbeat | None:
         return None
     if extras.caution and not member.findings:
         member = replace(member, findings=(fault(Source.SERVER, "warning", extras.caution),))
-    return Heartbeat(extras.beat, member, extras.standing, extras.host)
+    return Heartbeat(extras.beat, member, extras.standing, extras.host, extras.credential)

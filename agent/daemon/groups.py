@@ -15,6 +15,7 @@ from agent.configuration.address import host_and_port
 from agent.configuration.group_spec import group_spec_of
 from agent.configuration.model import Configuration, Group, RemoteFence
 from agent.configuration.routing import commands_of
+from agent.coordination.admission import GuardedCoordinator
 from agent.coordination.host_identity import describe_host
 from agent.coordination.two_sites import ActiveSiteCoordinator
 from agent.daemon.patient_probe import PatientProbe
@@ -39,6 +40,7 @@ from agent.group.fences.kernel_lease import build_kernel_lease, remove_stale_rul
 from agent.group.fences.watchdog_settings import may_start_watchdog
 from agent.group.loop import GroupLoop, LoopCallbacks
 from agent.group.runtime_state import GroupRuntimeState
+from agent.node.ownership import Ownership, guarded_groups
 from agent.node.parts import Parts
 from agent.reporting.group_reporter import GroupReporter
 from agent.routing.hooks import HookSpec
@@ -121,6 +123,7 @@ class Groups:
         parts = self._parts
         configuration = parts.configuration
         node = parts.node
+        self._guard_coordinators()
         for name, group in configuration.groups.items():
             spec = group_spec_of(configuration, name)
             if node in spec.nodes and group.has_external_failover:
@@ -130,6 +133,23 @@ class Groups:
         host = await describe_host(other.address for name, other in configuration.nodes.items() if name != node) if parts.groups else ""
         for loop in parts.groups.values():
             loop.context.runtime_state.host = host
+
+    def _guard_coordinators(self) -> None:
+        """Put the agent's coordinators behind the admission to all its groups. Each control loop depends only on that to its own."""
+        parts = self._parts
+        for name in guarded_groups(parts.configuration, parts.node):
+            has_two_sites = group_spec_of(parts.configuration, name).active_site is not None
+            used = parts.coordinators if has_two_sites else {"": parts.coordinator}
+            parts.ownerships[name] = Ownership(
+                parts.configuration, name, parts.node, used, clock=parts.clock, incarnation=parts.incarnation, peer_keys=parts.peer_keys
+            )
+        admissions = [admission for ownership in parts.ownerships.values() for admission in ownership.admissions.values()]
+        guarded = {
+            coordinator: GuardedCoordinator(coordinator, [admission for admission in admissions if admission.coordinator is coordinator])
+            for coordinator in (parts.coordinator, *parts.coordinators.values())
+        }
+        parts.coordinator = guarded[parts.coordinator]
+        parts.coordinators = {site: guarded[coordinator] for site, coordinator in parts.coordinators.items()}
 
     def _build_sentinel_group(self, spec: GroupSpec) -> SentinelLoop:
         from agent.engines.sentinel.loop import SentinelLoop  # noqa: PLC0415 - only if there is such a group
@@ -158,7 +178,10 @@ class Groups:
         runtime_state.took_writes = persistent_state.state.took_writes
         restore_saved_state(runtime_state, persistent_state.state, parts.clock.now())
         active_site = runtime_state.group.active_site
-        coordinator = parts.coordinator if active_site is None else ActiveSiteCoordinator(parts.coordinators, active_site)
+        ownership = parts.ownerships[spec.name]
+        ownership.attach(runtime_state)
+        by_site = {site: GuardedCoordinator(admission.coordinator, (admission,)) for site, admission in ownership.admissions.items()}
+        coordinator = by_site[""] if active_site is None else ActiveSiteCoordinator(by_site, active_site)
         is_member = parts.node in spec.members
         group = parts.configuration.groups[spec.name]
         kernel = None
@@ -312,6 +335,7 @@ class Groups:
         for sentinel in parts.sentinel_groups.values():
             await sentinel.stop()
         await cancel_and_wait(self._file_watch)
+        await asyncio.gather(*(ownership.close() for ownership in parts.ownerships.values()))
         stop_messages = {name: shutdown_warning(loop.context) for name, loop in parts.groups.items()}
         if parts.watchdog is not None:
             parts.watchdog.on_death = None

@@ -18,6 +18,7 @@ from agent.decision.context import UNREACHABLE_AFTER_PERIODS
 from agent.decision.election.quorum import is_fresh
 from agent.decision.operator.order_advice import Advice, advice
 from agent.decision.sites import view_for_display
+from agent.decision.situation import Situation
 from agent.decision.view import CoordinationView, RefusalCause, View
 from agent.group.fences.watchdog_client import WatchdogClient
 from agent.jobs.service import Jobs
@@ -95,17 +96,18 @@ class StatusService:
         gates = self.gates()
         age_s = self._response_age_s(now)
         is_disconnected = self._results.is_disconnected or self._traffic.is_disconnected
+        is_up = bool(self._refusals()) or (self._is_up(age_s) and not is_disconnected)
         services = (loop.context.service for loop in parts.groups.values())
         document = StatusDocument(
             version=agent.__version__,
             node=parts.node,
             wall_s=wall_s,
-            coordination=CoordinationStatus(parts.coordinator.description, self._is_up(age_s) and not is_disconnected, age_s),
+            coordination=CoordinationStatus(parts.coordinator.description, is_up, age_s),
             checks=tuple(check_status(state, now, wall_s) for _, state in sorted(self._scheduler.states().items())),
             groups=tuple(status for name in sorted(parts.group_names) if (status := self._group(name, now)) is not None),
             preconditions=self._preconditions.results(),  # after the groups, whose status runs the comparisons
             watchdog=None if parts.watchdog is None else _watchdog_status(parts.watchdog),
-            state_problems=self._problems(),
+            state_problems=(*self._refusals_beyond_verdicts(), *self._problems()),
             gates=gates,
             ha=self._gates.ha(gates),
             others=self._results.other_nodes(),
@@ -120,6 +122,15 @@ class StatusService:
         )
         document = with_hosts(document, {name: node.address for name, node in parts.configuration.nodes.items()})
         return replace(document, check_verdicts=check_verdicts(document))
+
+    def _refusals(self) -> dict[str, str]:
+        return {name: ownership.refusal for name, ownership in self._parts.ownerships.items() if ownership.refusal}
+
+    def _refusals_beyond_verdicts(self) -> list[str]:
+        """Return why this agent is not admitted to groups whose own status does not begin with that."""
+        decisions = {name: loop.decision for name, loop in self._parts.groups.items()}
+        stated = {name for name, decision in decisions.items() if decision is not None and decision.situation is Situation.NOT_ADMITTED}
+        return [refusal for name, refusal in self._refusals().items() if name not in stated]
 
     async def overview(self) -> Overview:
         return await self._results.overview()
@@ -216,6 +227,8 @@ class StatusService:
                 return False, f"group {name} has not been evaluated yet"
         if failed_groups := [name for name, sentinel in self._parts.sentinel_groups.items() if sentinel.task_error is not None]:
             return False, f"the control loop of group {failed_groups[0]} has stopped"
+        if refusal := next(iter(self._refusals().values()), ""):
+            return False, refusal
         if not self._is_up(self._response_age_s(self._parts.clock.now())):
             return False, "the coordinator is unreachable"
         return True, "running"

@@ -65,6 +65,7 @@ def _is_following(ctx: Context) -> bool:
 _TABLE: tuple[tuple[Situation, Callable[[Context], bool]], ...] = (
     (Situation.SUSPENDED, suspension.is_waiting),
     (Situation.LATE, suspension.is_overdue),
+    (Situation.NOT_ADMITTED, lambda c: bool(c.view.coordination.refusal) and c.held_lease is None),
     (Situation.RECOVERING, lambda c: c.recovery is not None and not c.is_coordinator_unreachable),
     (Situation.WENT_BACK, lambda c: c.view.coordination.went_back or (c.is_coordinator_restored and not _is_primary(c))),
     (

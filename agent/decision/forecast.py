@@ -62,6 +62,9 @@ BLOCKER_BY_OBJECTION = {ObjectionKind.LAG: Blocker.LAG, ObjectionKind.SYNC_SET: 
 
 def failover_forecast(ctx: Context) -> FailoverForecast:
     """Return the failover forecast as this node sees it."""
+    if refusal := ctx.view.coordination.refusal:
+        reason = Reason(Blocker.NO_LEASE, refusal)
+        return FailoverForecast(is_possible=False, candidates=(), blocking=(refusal,), rejected=(), reasons=(reason,))
     if ctx.record is None:
         is_unread = ctx.view.coordination.last_read_at is None and bool(ctx.view.highest_epoch)
         reason = Reason(Blocker.BLIND if is_unread else Blocker.NO_LEASE, _no_lease_text(ctx))

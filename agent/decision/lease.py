@@ -83,6 +83,11 @@ def lease_key(group: str) -> str:
     return f"{group}/lease"
 
 
+def owner_key(group: str) -> str:
+    """Return the key with the ID of the installation that owns the group."""
+    return f"{group}/owner"
+
+
 def vote_key(group: str, node: str) -> str:
     """Return the key of a voter's vote on the primary. It is written only when the vote changes."""
     return f"{group}/votes/{node}"

@@ -157,6 +157,12 @@ TABLE: tuple[Rule, ...] = (
     ),
     # -------- service
     _service(
+        "leave-service-alone",
+        "This agent is not admitted to the group, and has never managed the service. Do not start, stop or fence it.",
+        lambda ctx: ctx.view.coordination.leaves_service_alone,
+        command_builders.no_commands,
+    ),
+    _service(
         "fence-expired",
         "This node's lease has expired, and the service cannot be suspended or cannot continue. Kill it immediately.",
         suspension.must_kill,
@@ -507,6 +513,12 @@ TABLE: tuple[Rule, ...] = (
     ),
     # -------- VIPs
     _vips(
+        "leave-vips-alone",
+        "This agent is not admitted to the group, and has never managed the service. Do not remove a VIP.",
+        lambda ctx: ctx.view.coordination.leaves_service_alone,
+        command_builders.no_commands,
+    ),
+    _vips(
         "remove-vips",
         "A VIP is assigned here, but this node is not the leader or its service is down. Remove the VIP, after any fencing.",
         vips.must_remove,
@@ -552,6 +564,12 @@ TABLE: tuple[Rule, ...] = (
         lambda ctx: (PointEndpoints(conditions.current_epoch(ctx)),),
     ),
     # -------- hooks
+    _hooks(
+        "run-no-hooks",
+        "This agent is not admitted to the group, and has never managed the service. Do not run any hook.",
+        lambda ctx: ctx.view.coordination.leaves_service_alone,
+        command_builders.no_commands,
+    ),
     _hooks(
         "hooks-busy",
         "Wait for the hooks that are running.",

@@ -46,6 +46,8 @@ def is_complete(ctx: Context) -> bool:
     """Return whether the agent may exit. If the service cannot be stopped, the watchdog fences it when the lease expires."""
     if not ctx.is_shutting_down or any(map(ctx.is_busy, (Resource.SERVICE, Resource.ROUTES, Resource.HOOKS))) or ctx.in_flight(TakeLease):
         return False
+    if ctx.view.coordination.leaves_service_alone:
+        return True
     if _is_running(ctx):
         last_stop = ctx.view.outcomes.get(StopService.stored_as)
         return last_stop is not None and last_stop.failures >= MAX_FAILED_STOPS and not _predates_the_shutdown(ctx, last_stop.ended_at)

@@ -17,6 +17,7 @@ class Situation(StrEnum):
         situation.sentence = sentence
         return situation
 
+    NOT_ADMITTED = "not_admitted", "this agent takes no part in the group, which may belong to another installation"
     BLIND = "blind", "this node cannot reach the coordinator"
     WENT_BACK = "went_back", "the coordinator's data went back in time or was replaced; `quorate status` names the command that recovers it"
     UNREADABLE = "unreadable", "the lease key contains a value that this version cannot read"

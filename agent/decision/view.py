@@ -437,6 +437,10 @@ class CoordinationView:
     """The highest epoch that any reachable node reports having seen."""
     highest_reported_sequence: int = 0
     """The highest sequence number in that epoch, from the same report."""
+    refusal: str = ""
+    """Why this agent is not admitted to the group (ownership.py), or "". To such an agent, the coordinator is unreachable."""
+    leaves_service_alone: bool = False
+    """Whether it is not admitted, and nothing shows that an agent has ever managed its service."""
 
 
 @dataclass(frozen=True, slots=True)

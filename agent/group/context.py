@@ -82,6 +82,7 @@ class Watchdog(Protocol):
     async def suspend(self, group: str, epoch: int, timeout_s: float) -> None: ...
     async def end_suspension(self, group: str, epoch: int, deadline: Instant, nonce: str, timeout_s: float) -> Armed: ...
     async def release(self, group: str) -> None: ...
+    async def unregister(self, group: str) -> None: ...
 
 
 class PeerTransport(Protocol):
@@ -198,7 +199,7 @@ class ExecutorContext:
         group = self.runtime_state.group
         if watchdog is None or service is None:
             return None
-        if self.runtime_state.is_unmanaged_primary:
+        if self.runtime_state.is_unmanaged_primary or self.runtime_state.leaves_service_alone:
             with contextlib.suppress(WatchdogError):
                 return await watchdog.adopt(group.name)
             return None

@@ -22,6 +22,7 @@ from agent.decision.group import FenceLayer, GroupSpec
 from agent.decision.high_water_mark import INITIAL_MARK, HighWaterMark
 from agent.decision.lease import HeldLease, LeaseRecord, LeaseState, Position, reconcile
 from agent.decision.operator.order import Divergence, NodeEpochState, OpenOrder
+from agent.decision.ownership import Credential
 from agent.decision.preconditions import PreconditionReport
 from agent.decision.promise import Promise, PromiseRequest
 from agent.decision.replication.durability import SyncWait, with_signs_of_life, write_refusal
@@ -141,6 +142,9 @@ class GroupRuntimeState:
     downtime_s: Callable[[Instant], float | None] = lambda _now: None
     outage_start_wall_s: Callable[[], float | None] = lambda: None
     """These return the length and the start of the current outage, as in MemberView."""
+    credential: Callable[[], Credential | None] = lambda: None
+    refusal: Callable[[], str] = str
+    """These return what the heartbeat says about the agent's installation, and why the agent is not admitted (node/ownership.py)."""
     inherited_outage_wall_s: float | None = None
     last_hook_run: LastHookRun | None = None
     preconditions: PreconditionReport | None = None
@@ -525,7 +529,8 @@ class GroupRuntimeState:
         readers = (others.get(name) for name in self.group.members if name != self.node)
         history = recent_history(member.history, readers, self.published_branches)
         member = member if history is member.history else replace(member, history=history)
-        return Heartbeat(self.beat, member, tuple(sorted(layer.value for layer in self.fences.available)), self.host)
+        armed_fences = tuple(sorted(layer.value for layer in self.fences.available))
+        return Heartbeat(self.beat, member, armed_fences, self.host, self.credential())
 
     def _own_member_view(self, now: Instant) -> MemberView:
         """Return this node's view of itself, as the other nodes will see it."""
@@ -614,6 +619,13 @@ class GroupRuntimeState:
         is_managed = self.service.sealed and ENGINES[self.group.engine].has_data
         is_idle = self.service.polled_at is None or self.service.state in (ServiceState.DOWN, ServiceState.STANDBY)
         return self.highest_seen.epoch == 0 and not is_idle and not is_managed
+
+    @property
+    def leaves_service_alone(self) -> bool:
+        """Whether the service belongs to the operator in any state, because this agent is not admitted and has never managed it."""
+        if self.highest_seen.epoch or self.fences.armed_epoch is not None or not self.refusal():
+            return False
+        return self.service.state is not ServiceState.PRIMARY or self.is_unmanaged_primary
 
     def primaries_seen(self, now: Instant) -> frozenset[tuple[str, int]]:
         """Return the nodes and epochs that this node reports as accepting writes. A change must be published immediately."""
@@ -721,6 +733,8 @@ class GroupRuntimeState:
                 connected_since=self.reads_since,
                 highest_reported_epoch=self.highest_reported.epoch,
                 highest_reported_sequence=self.highest_reported.sequence,
+                refusal=self.refusal(),
+                leaves_service_alone=self.leaves_service_alone,
             ),
             members={**reading.members, self.node: self._own_member_view(now)},
             in_flight=tuple(self.in_flight.values()),

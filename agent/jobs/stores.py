@@ -26,7 +26,8 @@ class JobStores:
         self._host = host
         self._two_site_loops = {name: host.loops[name] for name in host.loops if host.groups.active_site(name) is not None}
         by_site = next((loop.context.two_sites.by_site for loop in self._two_site_loops.values()), {})
-        self._by_site = {site: JobStore(coordinator) for site, coordinator in by_site.items()}
+        local_site = host.configuration.nodes[host.node].site
+        self._by_site = {site: JobStore(host.coordinator if site == local_site else other) for site, other in by_site.items()}
         self.all = tuple(self._by_site.values()) or (JobStore(host.coordinator),)
         self._local_store = next(store for store in self.all if store.coordinator is host.coordinator)
 

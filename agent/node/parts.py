@@ -15,6 +15,7 @@ from agent.group.disk.state_directory import StateDirectory
 from agent.group.failsafe_voter import FailsafeVoter
 from agent.group.fences.watchdog_client import WatchdogClient
 from agent.group.loop import GroupLoop
+from agent.node.ownership import Ownership
 from agent.reporting.events import EventLog
 from agent.reporting.group_watch import GroupWatch
 from agent.reporting.metrics import Metrics
@@ -56,6 +57,7 @@ class Parts:
     groups: dict[str, GroupLoop] = field(default_factory=dict)
     sentinel_groups: dict[str, SentinelLoop] = field(default_factory=dict)
     """Groups that Sentinel fails over."""
+    ownerships: dict[str, Ownership] = field(default_factory=dict)
     watches: dict[str, GroupWatch] = field(default_factory=dict)
     drill_note: Callable[[str], str] = lambda _: ""
     """Describes a group's open drill. It is replaced once jobs are loaded, which is after the groups have started."""

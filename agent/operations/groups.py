@@ -186,10 +186,15 @@ class GroupOperations:
         loop = self._loops.get(group)
         return group in self._sentinel_groups or (loop is not None and loop.view is not None and loop.view.lease.record is not None)
 
+    def _require_admission(self, group: str) -> None:
+        if group in self._loops and (refusal := self._loops[group].context.runtime_state.refusal()):
+            raise CoordinationRefused(refusal)
+
     async def submit(self, kind: IntentKind, group: str, node: str | None, who: str, why: str) -> str:
         """Store an operator request, or pass it to Sentinel, and return its ID. It applies to the epoch that this node sees now."""
         if group in self._sentinel_groups:
             return await self._sentinel_groups[group].submit(kind, node, who, why)
+        self._require_admission(group)
         loop = self._loops.get(group)
         record = None if loop is None or loop.view is None else loop.view.lease.record
         if record is None:
@@ -219,6 +224,7 @@ class GroupOperations:
 
     def restart(self, group: str, who: str, why: str) -> None:
         """Ask the control loop to restart this node's standby. Raise CoordinationRefused if that is not possible."""
+        self._require_admission(group)
         loop = self._loops.get(group)
         view = None if loop is None else loop.view
         if loop is None or view is None or view.lease.record is None or loop.context.runtime_state.node not in view.group.members:
@@ -243,6 +249,8 @@ class GroupOperations:
         decision = self._loops[group].decision
         if decision is None:
             raise CoordinationRefused(f"the agent has just started and has not evaluated {group} yet. Try again")
+        if refusal := decision.context.view.coordination.refusal:
+            raise CoordinationRefused(refusal)
         if site:
             if (best := best_in_site(decision.context, site)) is None:
                 return OrderPlan(request, refusal=Refusal(f"site {site} has no member of {group} that is reachable and can be promoted"))

@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 from agent.configuration.address import is_local_only
 from agent.configuration.group_spec import coordinator_sites
 from agent.configuration.sections.coordination import Cluster
+from agent.coordination.admission import GuardedCoordinator
 from agent.coordination.cluster.coordinator import ClusterCoordinator, Voter
 from agent.coordination.measured import MeasuredCoordinator
 from agent.coordination.permissions import check_permissions
@@ -42,7 +43,9 @@ def connection_of(context: Context) -> Cluster:
 def running_coordinator(context: Context, kind: type[C]) -> C:
     """Return the agent's own client for the coordinator of this node's site."""
     assert context.agent is not None
-    coordinator = context.agent.parts.coordinator
+    guarded = context.agent.parts.coordinator
+    assert isinstance(guarded, GuardedCoordinator)
+    coordinator = guarded.inner
     assert isinstance(coordinator, MeasuredCoordinator)
     assert isinstance(coordinator.inner, kind)
     return coordinator.inner

@@ -66,6 +66,10 @@ def with_verdict(group: GroupStatus, local_node: str, advice: Advice | None = No
     group = with_findings(group)
     if group.writes is None:
         return group
+    if group.situation == Situation.NOT_ADMITTED and group.blocking:
+        cause, _, action = group.blocking[0].partition(". ")
+        step = Step(action) if action else WAIT_FOR_TEST
+        return replace(group, verdict=Verdict(Level.BAD, f"{group.name}: NOT MANAGED by the agent on {local_node}", cause, step))
     if (lost_site := group.lost_site) is not None:
         return replace(group, verdict=_with_orders(_site_lost_verdict(group, lost_site, advice), group))
     verdict = _verdict(group, group.writes, local_node)

@@ -20,13 +20,14 @@ from actions.postgres.misplaced_data import is_cluster, refuse_nearby_cluster
 from agent.configuration.engine_section import postgres_of
 from agent.configuration.model import Configuration, Group
 from agent.configuration.sections.instances import Postgres
+from agent.coordination.admission import ForeignGroup
 from agent.coordination.values import ConsentValue, decode
 from agent.decision.lease import bootstrap_key, group_prefix, lease_key
 from agent.decision.transaction import Entry
 from agent.engines.instances import login_of
 from agent.engines.postgres.root_commands import with_owner
 from agent.engines.postgres.settings import instance_and_upstreams
-from agent.node.wiring import open_coordinator
+from agent.node.ownership import open_guarded_coordinator
 from agent.setup import postgres_roles
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import CoordinationError, QuorateError, UsageError
@@ -81,7 +82,7 @@ async def create(configuration: Configuration, group: str, node: str, report: Ca
                 "pg_createcluster"
             )
         if reason := await poll_coordinator(
-            configuration, group, lambda entries: reason_group_is_not_new(entries, group, upstreams), report
+            configuration, group, node, lambda entries: reason_group_is_not_new(entries, group, upstreams), report
         ):
             return f"nothing to create because {reason}; {node} takes a base backup from the primary"
         await _create_cluster(with_owner(instance), postgres_of(section, node), command)
@@ -118,15 +119,17 @@ def reason_group_is_not_new(entries: Mapping[str, Entry], group: str, others: Co
 
 
 async def poll_coordinator(
-    configuration: Configuration, group: str, find_obstacle: Callable[[Mapping[str, Entry]], str], report: Callable[[str], None]
+    configuration: Configuration, group: str, node: str, find_obstacle: Callable[[Mapping[str, Entry]], str], report: Callable[[str], None]
 ) -> str:
     """Return the result of `find_obstacle` for the group's keys. Retry for up to TIMEOUT_S while it raises CoordinationError."""
-    coordinator = await open_coordinator(configuration, SystemClock())
+    coordinator = await open_guarded_coordinator(configuration, group, node, SystemClock(), None)
     last_error = ""
     try:
         async for _ in Polling(TIMEOUT_S, POLL_INTERVAL_S):
             try:
                 return find_obstacle((await coordinator.read(group_prefix(group), REQUEST_TIMEOUT_S)).entries)
+            except ForeignGroup:
+                raise
             except CoordinationError as error:
                 if str(error) != last_error:
                     last_error = str(error)

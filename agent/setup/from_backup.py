@@ -74,7 +74,7 @@ async def create(configuration: Configuration, group: str, node: str, request: R
 
     async def require_no_data() -> None:
         await in_thread(_require_empty, stanza.instance)
-        if reason := await poll_coordinator(configuration, group, find_obstacle, report):
+        if reason := await poll_coordinator(configuration, group, node, find_obstacle, report):
             raise ActionError(f"{reason}. To restore a running group, use `quorate restore`")
 
     takeover = None if request.is_copy else Takeover(stanza, claim_of(configuration, group, SystemClock().wall_s()), report)

@@ -52,7 +52,7 @@ async def create(configuration: Configuration, group: str, node: str, request: R
         others = {name: address_of(configuration, group, name, instance.local.tls) for name in members if name != node}
         await _require_no_data(instance, others)
         key = lease_key(group)
-        has_lease = bool(await poll_coordinator(configuration, group, lambda entries: key if key in entries else "", report))
+        has_lease = bool(await poll_coordinator(configuration, group, node, lambda entries: key if key in entries else "", report))
         with restore_lock(instance.data_dir):
             if request.is_copy:
                 await _require_other_owner(restic)

@@ -336,6 +336,9 @@ class WatchdogConnection:
         self._raise_if_refused(self._watchdog.end_suspension(Deadline(epoch, Moment(deadline.boot_ns, deadline.raw_ns), nonce)))
         return Armed(epoch, deadline, nonce)
 
+    async def unregister(self, group: str) -> None:
+        raise AssertionError(f"every simulated agent is admitted to {group}")
+
     async def release(self, group: str) -> None:  # noqa: ARG002
         await self._send(TIMEOUT_S)
         self._raise_if_refused(self._watchdog.release())

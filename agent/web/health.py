@@ -40,6 +40,7 @@ SITUATIONS_BY_STATUS: Mapping[Status, tuple[Situation | SentinelSituation, ...]]
         Situation.CALLED_UNUSABLE,
         Situation.FORCE_HELD,
         Situation.VETOED,
+        Situation.NOT_ADMITTED,
         Situation.BLIND,
         Situation.WENT_BACK,
         Situation.UNREADABLE,

@@ -42,7 +42,7 @@ BACKEND = "backend"
 """The unit to which a service forwards requests. The engine starts it on the same host."""
 MAX_FILL_ATTEMPTS = 10
 CONNECT_TIMEOUT_S = 3
-SHELL_FUNCTIONS = tuple(Path(__file__).with_name(name) for name in ("operator.sh", "busy.sh", "clients.sh"))
+SHELL_FUNCTIONS = tuple(Path(__file__).with_name(name) for name in ("operator.sh", "busy.sh", "clients.sh", "staging.sh"))
 
 
 @dataclass

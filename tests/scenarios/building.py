@@ -558,6 +558,7 @@ class SceneBuilder:
         is_leader = held_lease is not None
         service = self._service(Section("service", pop("service", {})), is_leader)
         last_read_at = pop("last_read_at")
+        refusal = pop("refusal", "")
         last_hook_run = pop("last_hook_run")
         words = confirmations(pop("confirmations", {}), DEFAULT_POSITION, SYSTEM_IDENTIFIER, HISTORY)
         view = View(
@@ -569,6 +570,8 @@ class SceneBuilder:
                 session=self.session,
                 is_read_stale=pop("lags", default=False),
                 went_back=pop("went_back", default=False),
+                refusal=refusal,
+                leaves_service_alone=bool(refusal),
                 connected_since=self._instant_or_default(pop("connected_since"), 3600.0),
                 highest_reported_epoch=pop("highest_reported_epoch", 0),
                 highest_reported_sequence=pop("highest_reported_sequence", 0),

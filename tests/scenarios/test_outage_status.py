@@ -20,7 +20,7 @@ from tests.scenarios.reading import Step, load_all, run_scenario
 
 NO_KNOWN_OUTAGE = {
     *(Situation.BLIND, Situation.WITNESSING, Situation.UNFENCED, Situation.FAILSAFE, Situation.LEADING, Situation.STRAY_PRIMARY),
-    *(Situation.KEY_LOST, Situation.UNREADABLE, Situation.DIVERGED),
+    *(Situation.KEY_LOST, Situation.UNREADABLE, Situation.DIVERGED, Situation.NOT_ADMITTED),
 }
 """The situations in which a primary accepts writes, or in which that is unknown."""
 LEASE_ENDED = {Situation.VACANT, Situation.EXPIRED}

@@ -157,7 +157,7 @@ ALLOWED_IMPORTS: Mapping[str, str] = {
     "traffic": "toolkit actions decision policies configuration coordination monitoring reporting",
     "group": "toolkit watchdog actions decision configuration coordination routing engines",
     "operations": "toolkit decision configuration coordination reporting engines group",
-    "node": "toolkit configuration coordination reporting engines group",
+    "node": "toolkit decision configuration coordination reporting engines group",
     "simulation": "toolkit watchdog actions decision coordination routing engines group",
     "notifications": "toolkit checks actions decision policies configuration coordination monitoring reporting",
     "remediation": "toolkit checks actions decision policies configuration coordination monitoring reporting engines group operations",

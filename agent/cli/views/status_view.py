@@ -16,6 +16,7 @@ from agent.decision.blocker import Blocker
 from agent.decision.findings import Source
 from agent.decision.forecast import PAUSED
 from agent.decision.group import FenceLayer
+from agent.decision.situation import Situation
 from agent.decision.view import ServiceState
 from agent.reporting.backup_status import BackupStatus
 from agent.reporting.findings import merged, problem_lines
@@ -148,6 +149,11 @@ def _pause_text(entries: Sequence[HistoryEntry], wall_s: float) -> str:
 
 def _group(group: GroupStatus, columns: int, pause: str, *, details: bool) -> Iterator[RenderableType]:
     yield from _verdict(group, pause)
+    if details or group.situation != Situation.NOT_ADMITTED:  # such an agent knows nothing about the group
+        yield from _group_body(group, columns, details=details)
+
+
+def _group_body(group: GroupStatus, columns: int, *, details: bool) -> Iterator[RenderableType]:
     verdict_text = "" if group.verdict is None else group.verdict.why
     yield from (Text(f"  ! {problem}", "red") for problem in _problems(group, "" if details else verdict_text))
     if details:

@@ -16,7 +16,7 @@ from agent.coordination.coordinator import Coordinator
 from agent.coordination.values import decode, encode
 from agent.decision.transaction import Operation, Verb
 from agent.engines.redis.backups import RedisBackups, restic_of
-from agent.node.wiring import open_coordinator
+from agent.node.ownership import open_guarded_coordinator
 from agent.reporting.backup_status import RepositoryStatus
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import QuorateError
@@ -74,7 +74,7 @@ async def sharing_problem(configuration: Configuration, group: str, node: str, n
     others = []
     local = RepositoryObservation(await (await in_thread(restic_of, configuration, group, node)).identity(number), clock.wall_s())
     with contextlib.suppress(QuorateError, OSError):
-        coordinator = await open_coordinator(configuration, clock, configuration.nodes[node].site)
+        coordinator = await open_guarded_coordinator(configuration, group, node, clock, configuration.nodes[node].site)
         try:
             others = await exchange_observations(coordinator, f"_backups/{group}/repositories/{number}/", node, local)
         finally:

@@ -167,6 +167,9 @@ class SteppedWatchdog:
 
         return cast("Armed", await self._request(f"hand over {nonce}", work))
 
+    async def unregister(self, group: str) -> None:
+        raise AssertionError(f"every simulated agent is admitted to {group}")
+
     async def release(self, group: str) -> None:  # noqa: ARG002
         self._raise_if_error(
             self._apply_result(

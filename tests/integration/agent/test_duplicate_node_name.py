@@ -1,7 +1,8 @@
-"""Tests of two real agents with the same node name, as a copied configuration or a cloned host produces."""
+"""Tests of two real agents with the same node name, as a cloned host or a copied configuration produces."""
 
 from __future__ import annotations
 
+import shutil
 import sys
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -70,8 +71,31 @@ async def test_duplicate_node_name_is_reported_with_both_processes(tmp_path: Pat
 
     log = start_agent(tmp_path, "one", api, supervisor)
     await eventually_async(is_healthy, 60, "the first agent is healthy")
+    await eventually_async((tmp_path / "one" / "edge1" / "groups" / "main.json").exists)
+    shutil.copytree(tmp_path / "one" / "edge1" / "groups", tmp_path / "copy" / "edge1" / "groups")
     start_agent(tmp_path, "copy", f"127.0.0.1:{free_port()}" if has_own_address else api, supervisor)
     await eventually_async(is_duplicate_reported, 60, "the status reports both agents")
     async with aiohttp.ClientSession(trust_env=False) as session, session.get(f"http://{api}/api/v1/explain/main") as response:
         assert "edge1: two agents use this node name" in await response.text()
     assert "name.taken_twice" in log.read_text(encoding="utf-8")
+
+
+async def test_agent_without_state_does_not_take_a_name_that_is_in_use(tmp_path: Path, supervisor: Supervisor) -> None:
+    api, other_api = (f"127.0.0.1:{free_port()}" for _ in range(2))
+
+    async def state_of(address: str) -> tuple[str, str]:
+        document = await client.fetch_status(address)
+        return (document.groups[0].situation, " ".join(document.groups[0].blocking)) if document and document.groups else ("", "")
+
+    async def is_running() -> bool:
+        return (await state_of(api))[0] == "unformed"
+
+    async def is_refused() -> bool:
+        situation, cause = await state_of(other_api)
+        return situation == "not_admitted" and "takes part in main as edge1" in cause
+
+    log = start_agent(tmp_path, "one", api, supervisor)
+    await eventually_async(is_running)
+    start_agent(tmp_path, "copy", other_api, supervisor)
+    await eventually_async(is_refused)
+    assert "name.taken_twice" not in log.read_text(encoding="utf-8")

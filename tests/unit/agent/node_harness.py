@@ -205,6 +205,9 @@ class FakeWatchdog:
     async def pause(self, group: str, epoch: int) -> None:
         self._record_call(f"pause {group} {epoch}")
 
+    async def unregister(self, group: str) -> None:
+        self._record_call(f"unregister {group}")
+
     async def release(self, group: str) -> None:
         self._record_call(f"release {group}")
 

@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from agent.decision.command import Resource
+from agent.decision.command_builders import no_commands
 from agent.decision.rules import TABLE
 from tests.scenarios.building import context
 
@@ -19,7 +20,7 @@ def test_rule_names_are_unique_and_every_rule_has_a_sentence() -> None:
 
 @pytest.mark.parametrize("resource", [c for c in Resource if c is not Resource.LEASE])
 def test_only_fencing_rules_can_fire_while_their_resource_is_busy(resource: Resource) -> None:
-    names = [rule.name for rule in TABLE if rule.resource is resource]
+    names = [rule.name for rule in TABLE if rule.resource is resource and (rule.commands is not no_commands or rule.is_waiting)]
     (busy,) = (number for number, name in enumerate(names) if name.endswith("-busy"))
     assert all("fence" in name or name in ("stop-for-bootstrap", "remove-vips") for name in names[:busy])
 

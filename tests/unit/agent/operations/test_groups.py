@@ -55,7 +55,7 @@ def make_groups(
     store: object, situation: Situation = Situation.LEADING, job: JobMarker | None = None, **sentinel_groups: FakeSentinelGroup
 ) -> GroupOperations:
     reading = SimpleNamespace(entries={} if job is None else {marker_key("pg-main"): Entry(encode(job), 1)})
-    context = SimpleNamespace(runtime_state=SimpleNamespace(reading=reading, standby_site=None), coordinator=store)
+    context = SimpleNamespace(runtime_state=SimpleNamespace(reading=reading, standby_site=None, refusal=str), coordinator=store)
     loop = SimpleNamespace(view=leading_view(), decision=SimpleNamespace(situation=situation, sync_wait=None), context=context)
     audit = EventLog(ShiftedClock(), structlog.get_logger())
     return GroupOperations(ShiftedClock(), store, audit, {"pg-main": loop}, sentinel_groups)  # type: ignore[arg-type, dict-item]

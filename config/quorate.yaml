@@ -825,6 +825,7 @@ gates:                                 # conditions that a deployment, a CI job 
       #socket: /run/haproxy/admin.sock  # or HOST:PORT; with `level admin`
       #backend: shop
       #servers: {blue: [b1, b2], green: [g1, g2]}
+      #state_file: /var/lib/quorate/local/shop.state   # the backend's `server-state-file-name`: a reload keeps the weights
       #timeout: 5s
     #nginx:
       #path: /etc/nginx/quorate/shop.conf   # a dedicated file that the http block includes

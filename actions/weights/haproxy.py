@@ -1,7 +1,8 @@
 """HAProxy: the weights of one backend's servers, set and counted through the runtime socket.
 
-A reload resets the weights, and the next poll sets them again. A client with a persistence cookie stays on a server that has the weight 0
-or is draining, so a side at 0 is put in maintenance. Requests in progress finish.
+A reload or restart would reset the weights until the next poll, so each change is saved in the file from which HAProxy loads its servers'
+state. A client with a persistence cookie stays on a server that has the weight 0 or is draining, so a side at 0 is put in maintenance.
+Requests in progress finish.
 
 Maintenance erases the state `drain`. A server that an operator has drained is therefore given the weight 0 first, which marks it within
 HAProxy, and returns to `drain` when its side gets traffic again.
@@ -18,16 +19,19 @@ from typing import Annotated, ClassVar
 from pydantic import BaseModel, Field
 
 from actions.base import ActionError
-from actions.proxies.common import request_deadline
+from actions.proxies.common import AtomicFile, request_deadline
 from actions.proxies.haproxy import Server, label_of, read_servers, send_commands
 from actions.proxies.options import Identifier, Socket
 from actions.weights.base import Counters, ProxyState, Reading, WeightedProxy, WeightOptions, Weights, percentages, server_weights
 from actions.weights.haproxy_counters import COLUMNS, ServerTally
+from agent.toolkit.option_types import AbsolutePath
 from agent.toolkit.text import clean
 
 MAX_WEIGHT = 256
 _SET_TO_MAINT = 0x01
 _SET_TO_DRAIN = 0x08
+_CHECK_FIELDS = range(9, 13)
+"""The fields of a state file from srv_time_since_last_change to srv_check_health."""
 _OUT_OF_SERVICE = ("DOWN", "MAINT", "DRAIN", "NOLB")
 
 
@@ -42,6 +46,8 @@ class HAProxyWeightOptions(WeightOptions):
     """The backend that has the servers of both sides."""
     servers: dict[str, Annotated[tuple[Identifier, ...], Field(min_length=1, max_length=64)]]
     """The names of each side's servers."""
+    state_file: AbsolutePath | None = None
+    """The backend's `server-state-file-name`, which quorate keeps current, so that a reload or restart keeps the weights."""
 
     @property
     def measures(self) -> frozenset[str]:
@@ -62,6 +68,7 @@ class HAProxyWeights(WeightedProxy[HAProxyWeightOptions]):
     def __init__(self, options: HAProxyWeightOptions) -> None:
         super().__init__(options)
         self._tallies = {name: ServerTally() for names in options.servers.values() for name in names}
+        self._state_file = None if options.state_file is None else AtomicFile(options.state_file, options.timeout)
 
     async def read(self) -> ProxyState:
         options = self._options
@@ -95,6 +102,22 @@ class HAProxyWeights(WeightedProxy[HAProxyWeightOptions]):
                     raise ActionError(f"{label_of(options.socket)} rejected the command: {error}")
         if commands and any(self._commands(weights, await self._servers())):
             raise ActionError(f"{label_of(options.socket)} does not have the weights even after the update")
+        if self._state_file is not None:
+            await self._save_state(self._state_file)
+
+    async def _save_state(self, file: AtomicFile) -> None:
+        options = self._options
+        async with request_deadline(label_of(options.socket), options.timeout):
+            state = await send_commands(options.socket, f"show servers state {options.backend}")
+        if not (lines := _lasting_fields(state)):
+            raise ActionError(f"{label_of(options.socket)} did not return the state of backend {options.backend}: {clean(state)}")
+        saved = await file.read()
+        if saved.strip() and not _lasting_fields(saved):
+            raise ActionError(f"{file.path} is not a state file of HAProxy. Configure a dedicated file, which does not have to exist yet")
+        if any(fields[1] != options.backend for fields in _lasting_fields(saved)):
+            raise ActionError(f"{file.path} has the state of another backend. Configure a file for {options.backend} alone")
+        if lines != _lasting_fields(saved):
+            await file.write(state)
 
     async def counters(self, slow_s: float | None) -> Reading:  # noqa: ARG002 - HAProxy only has an average latency
         options = self._options
@@ -138,6 +161,14 @@ class HAProxyWeights(WeightedProxy[HAProxyWeightOptions]):
         changes.sort(key=lambda pair: pair[1] == "state ready")  # all weights are in place before a server gets traffic
         changes += [(server, change) for server, weight in existing if not weight for change in _disable_commands(server)]
         return (f"set server {options.backend}/{server.name} {change}" for server, change in changes)
+
+
+def _lasting_fields(state: str) -> list[list[str]]:
+    """Return each server's line of a state file without its age and its last health check, or nothing for any other text."""
+    version, _, lines = state.partition("\n")
+    rows = [line.split() for line in lines.splitlines() if line and not line.startswith("#")]
+    is_valid = version == "1" and all(len(row) > _CHECK_FIELDS.stop for row in rows)
+    return [row[: _CHECK_FIELDS.start] + row[_CHECK_FIELDS.stop :] for row in rows] if is_valid else []
 
 
 def _is_drained(server: Server) -> bool:

@@ -4,12 +4,14 @@ import csv
 
 import aiohttp
 import pytest
+import yaml
 
 from actions.base import ActionError
 from actions.weights.base import Counters, ProxyState
 from actions.weights.haproxy import HAProxyWeightOptions, HAProxyWeights
+from tests.lab.installation.debian.manual import manual_script
 from tests.polling import eventually_async
-from tests.servers.weighted_proxies import answers, browser, fetch, running
+from tests.servers.weighted_proxies import WeightedHAProxy, answers, browser, fetch, running
 
 pytestmark = pytest.mark.slow
 
@@ -47,6 +49,36 @@ async def test_sticky_client_leaves_a_side_with_weight_0_and_open_requests_finis
         assert (await fetch(session, haproxy.clients), (await proxy.read()).open_requests["green"]) == ("blue", 1)
         sides["green"].release.set()
         assert await request == "green"
+
+
+@pytest.mark.parametrize("is_killed", [False, True], ids=["reload", "crash"])
+async def test_new_process_with_the_manuals_settings_sends_nothing_to_a_side_at_0(sides, is_killed):
+    state_file = yaml.safe_load(manual_script("Example with HAProxy", "rollouts.md", "yaml"))["traffic"]["shop"]["haproxy"]["state_file"]
+    lines = [line for line in manual_script("Example with HAProxy", "rollouts.md", "text").splitlines(keepends=True) if "state" in line]
+    with WeightedHAProxy({name: side.port for name, side in sides.items()}) as haproxy:
+        file = haproxy.directory / "state"
+        haproxy.backend += "".join(lines).replace(state_file, str(file))
+        haproxy.start()
+        proxy = weights_of(haproxy, state_file=file)
+        for weights in ({"blue": 100, "green": 0}, {"blue": 0, "green": 100}, {"blue": 90, "green": 10}):
+            await proxy.update(weights)
+            if is_killed:
+                haproxy.kill()
+                haproxy.start()
+            else:
+                haproxy.reload()
+            assert set(await answers(haproxy.clients, 30)) == {side for side, weight in weights.items() if weight}
+            assert (await proxy.read()).weights == weights
+
+
+@pytest.mark.parametrize("text", ["global\n", f"1\n3 other 1 b1 127.0.0.1{' 0' * 20}\n"], ids=["another file", "another backend"])
+async def test_weights_are_applied_although_the_state_file_may_not_be_replaced(haproxy, tmp_path, text):
+    file = tmp_path / "state"
+    file.write_text(text)
+    proxy = weights_of(haproxy, state_file=file)
+    with pytest.raises(ActionError, match="Configure a"):
+        await proxy.update({"blue": 100, "green": 0})
+    assert ((await proxy.read()).weights, file.read_text()) == ({"blue": 100, "green": 0}, text)
 
 
 def states(haproxy):

@@ -173,9 +173,15 @@ class Ownership:
 
 
 async def open_guarded_coordinator(configuration: Configuration, group: str, node: str, clock: Clock, site: str | None) -> Coordinator:
-    """Return a coordinator for a command, which refuses every request while the group belongs to another installation."""
-    applicant, saved_store = await in_thread(_load_for_command, configuration, group, node)
+    """Return a coordinator for a command, which refuses every request while the group belongs to another installation.
+
+    Without the peer key, as on a host that is still being set up, that cannot be determined, and nothing is refused.
+    """
     coordinator = await open_coordinator(configuration, clock, site)
+    try:
+        applicant, saved_store = await in_thread(_load_for_command, configuration, group, node)
+    except ConfigurationError:
+        return coordinator
     renew_s = configuration.groups[group].lease.renew
     admission = Admission(group, coordinator, clock, renew_s, incarnation="", applicant=lambda: applicant, saved_store=saved_store)
     return GuardedCoordinator(coordinator, (admission,))
@@ -183,10 +189,7 @@ async def open_guarded_coordinator(configuration: Configuration, group: str, nod
 
 def _load_for_command(configuration: Configuration, group: str, node: str) -> tuple[Applicant, str | None]:
     applicant, saved_store = _load_applicant(configuration, group, node)
-    keys: tuple[bytes, ...] = ()
-    if configuration.api.peer_key_file is not None:
-        with contextlib.suppress(ConfigurationError):
-            keys = load_peer_keys(configuration.api.peer_key_file).keys
+    keys = () if configuration.api.peer_key_file is None else load_peer_keys(configuration.api.peer_key_file).keys
     credential = replace(applicant.credential, keys=ownership.fingerprints_of(keys))
     return replace(applicant, credential=credential, owns_its_name=True), saved_store  # this host's own agent may be running
 

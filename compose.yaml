@@ -4,8 +4,11 @@ name: quorate
 
 x-consul: &consul
   image: ${CONSUL_IMAGE:-hashicorp/consul:1.19}
-  entrypoint: [consul, agent, -config-file=/etc/consul.hcl]
+  entrypoint: [consul, agent, -config-file=/etc/consul.hcl, -config-file=/etc/tls.hcl, -config-file=/etc/consul.d/consul-gossip.hcl]
   user: consul
+  group_add: ["999"]          # may read only Consul's own secrets
+  depends_on:
+    secrets: {condition: service_completed_successfully}
   restart: unless-stopped
 
 x-image: &image               # Postgres with quorate added
@@ -34,7 +37,7 @@ x-member: &member
   restart: unless-stopped
 
 services:
-  secrets:                    # generates passwords, keys and tokens once, then exits
+  secrets:                    # generates passwords, keys, tokens and certificates once, then exits
     <<: *image
     build:
       context: .
@@ -58,7 +61,11 @@ services:
     <<: *consul
     hostname: consul1
     networks: {default: {ipv4_address: "${NET:-192.0.2}.21"}}
-    volumes: ["consul1:/consul/data", "./config/compose/consul.hcl:/etc/consul.hcl:ro"]
+    volumes:
+      - consul1:/consul/data
+      - ./config/compose/consul.hcl:/etc/consul.hcl:ro
+      - ./config/consul/tls.hcl:/etc/tls.hcl:ro
+      - secrets:/etc/consul.d:ro
 
   pg2:
     <<: *member
@@ -73,7 +80,11 @@ services:
     <<: *consul
     hostname: consul2
     networks: {default: {ipv4_address: "${NET:-192.0.2}.22"}}
-    volumes: ["consul2:/consul/data", "./config/compose/consul.hcl:/etc/consul.hcl:ro"]
+    volumes:
+      - consul2:/consul/data
+      - ./config/compose/consul.hcl:/etc/consul.hcl:ro
+      - ./config/consul/tls.hcl:/etc/tls.hcl:ro
+      - secrets:/etc/consul.d:ro
 
   pg3:
     <<: *member
@@ -88,7 +99,11 @@ services:
     <<: *consul
     hostname: consul3
     networks: {default: {ipv4_address: "${NET:-192.0.2}.23"}}
-    volumes: ["consul3:/consul/data", "./config/compose/consul.hcl:/etc/consul.hcl:ro"]
+    volumes:
+      - consul3:/consul/data
+      - ./config/compose/consul.hcl:/etc/consul.hcl:ro
+      - ./config/consul/tls.hcl:/etc/tls.hcl:ro
+      - secrets:/etc/consul.d:ro
 
   haproxy:
     image: ${HAPROXY_IMAGE:-haproxy:3.0}

@@ -22,6 +22,7 @@ SECTIONS: Mapping[str, tuple[Command, ...]] = {
         Command("init", "init_command", "Generate the initial quorate.yaml."),
         Command("create", "init_command", "Initialise the database of a new PostgreSQL group."),
         Command("config", "config_commands", "Validate, reload or show the configuration.", has_subcommands=True),
+        Command("coordinator", "coordinator_commands", "Make certificates for Consul or etcd, or run their tools.", has_subcommands=True),
         Command("doctor", "doctor_command", "Show whether the setup is ready for production."),
         Command("files", "files_command", "List, print or write the files that come with quorate."),
         Command("completion", "completion_command", "Print the completion script for a shell."),

@@ -8,9 +8,11 @@ import stat
 from collections.abc import Iterable
 from pathlib import Path
 
+from actions import ownership
 from actions.base import ActionError
 from actions.ownership import replace_file, set_path_owner
 from agent.toolkit.errors import QuorateError
+from agent.toolkit.files import replacing
 
 MAX_BACKUPS = 1000
 
@@ -41,11 +43,30 @@ def write_atomically(path: Path, text: str, *, mode: int = 0o600, keeps_backup: 
     return backup
 
 
+def write_for_user(path: Path, text: str, user: pwd.struct_passwd) -> None:
+    """Replace the file atomically with one that only this user can read. Raises FileWriteError."""
+    try:
+        with replacing(path, path.with_name(f".{path.name}.quorate"), durable=True) as file:
+            ownership.set_owner(file.fileno(), user.pw_uid, user.pw_gid)
+            file.write(text.encode())
+    except OSError as error:
+        raise FileWriteError(f"cannot write {path}: {error.strerror}") from None
+
+
 def make_public_directory(path: Path) -> None:
     """Create the directory if necessary, and let all users read it. Raises FileWriteError."""
     try:
         path.mkdir(parents=True, exist_ok=True)
         path.chmod(path.stat().st_mode | 0o055)
+    except OSError as error:
+        raise FileWriteError(f"cannot create {path}: {error.strerror}") from None
+
+
+def make_private_directory(path: Path) -> None:
+    """Create the directory if necessary, and let no other user enter it. Raises FileWriteError."""
+    try:
+        path.mkdir(mode=0o700, exist_ok=True)
+        path.chmod(0o700)
     except OSError as error:
         raise FileWriteError(f"cannot create {path}: {error.strerror}") from None
 

@@ -17,7 +17,7 @@ ETCD_SECTIONS = ("etcd", "etcd3")
 _UNSUPPORTED = "quorate uses Consul or etcd instead; run a server of either on three hosts (docs/install.md)"
 REMARKS: Mapping[str, str] = {
     **dict.fromkeys(("zookeeper", "exhibitor", "kubernetes", "raft"), _UNSUPPORTED),
-    "namespace": "not imported; quorate stores all keys under its own `prefix`, which is quorate by default",
+    "namespace": "not imported; quorate stores all keys under its own `prefix`, below quorate/",
     "consul": "not imported; if it is needed to reach Consul, set it in coordination.consul",
     **dict.fromkeys(ETCD_SECTIONS, "not imported; Patroni ignores it, or it has no counterpart in coordination.etcd"),
     **dict.fromkeys(

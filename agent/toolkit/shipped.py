@@ -9,6 +9,7 @@ _CONFIG_ENTRIES = (
     "catalog",
     "compose",
     "consul",
+    "etcd",
     "examples",
     "kubernetes",
     "logrotate",

@@ -1,11 +1,10 @@
-# The three Consul servers of compose.yaml. Their ports are not published. On real hosts, also use config/consul/secure.hcl.
+# The three Consul servers of compose.yaml, which also gives them config/consul/tls.hcl and a gossip key.
 server               = true
 bootstrap_expect     = 3
 retry_join           = ["consul1", "consul2", "consul3"]
 retry_interval       = "1s"
 data_dir             = "/consul/data"
 bind_addr            = "{{ GetAllInterfaces | include \"name\" \"eth0\" | include \"type\" \"IPv4\" | attr \"address\" }}"
-client_addr          = "0.0.0.0"
 disable_update_check = true
 log_level            = "warn"
 performance { raft_multiplier = 1 }

@@ -3,7 +3,10 @@
 state_dir: /var/lib/postgresql/data/quorate   # on the database volume, so that state and data stay together
 coordination:
   consul:
-    url: ["http://${NET}.21:8500", "http://${NET}.22:8500", "http://${NET}.23:8500"]
+    url: ["https://${NET}.21:8501", "https://${NET}.22:8501", "https://${NET}.23:8501"]
+    ca: /etc/quorate/secrets/coordinator-ca.pem
+    cert: /etc/quorate/secrets/coordinator-client.pem
+    tls_server_name: server.dc1.consul
 api:
   tokens_file: /etc/quorate/secrets/tokens.yaml
   peer_key_file: /etc/quorate/secrets/peer.key

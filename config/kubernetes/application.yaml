@@ -8,8 +8,11 @@ data:
     state_dir: /var/lib/quorate/state
     coordination:
       consul:
-        url: ["http://consul-0.consul:8500", "http://consul-1.consul:8500", "http://consul-2.consul:8500"]
+        url: ["https://consul-0.consul:8501", "https://consul-1.consul:8501", "https://consul-2.consul:8501"]
         prefix: quorate-app                     # each quorate.yaml needs its own
+        ca: /etc/quorate/secrets/coordinator-ca.pem
+        cert: /etc/quorate/secrets/coordinator-client.pem
+        tls_server_name: localhost
     api:
       tokens_file: /etc/quorate/secrets/tokens.yaml
       peer_key_file: /etc/quorate/secrets/peer.key
@@ -85,7 +88,13 @@ spec:
       serviceAccountName: app
       enableServiceLinks: false
       terminationGracePeriodSeconds: 60
-      securityContext: {runAsNonRoot: true, runAsUser: 999, runAsGroup: 999, fsGroup: 999, seccompProfile: {type: RuntimeDefault}}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 999
+        runAsGroup: 999
+        fsGroup: 999
+        fsGroupChangePolicy: OnRootMismatch     # otherwise each mount changes the mode of every file
+        seccompProfile: {type: RuntimeDefault}
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -123,10 +132,17 @@ spec:
             - {name: secrets, mountPath: /etc/quorate/secrets}
       volumes:
         - {name: run, emptyDir: {}}
-        - {name: state, emptyDir: {}}
         - {name: config, configMap: {name: app}}
         - name: secrets
           secret:
             secretName: quorate
             defaultMode: 0440
-            items: [{key: tokens.yaml, path: tokens.yaml}, {key: peer.key, path: peer.key}, {key: operator.token, path: operator.token}]
+            items:
+              - {key: tokens.yaml, path: tokens.yaml}
+              - {key: peer.key, path: peer.key}
+              - {key: operator.token, path: operator.token}
+              - {key: coordinator-ca.pem, path: coordinator-ca.pem}
+              - {key: coordinator-client.pem, path: coordinator-client.pem}
+  volumeClaimTemplates:
+    - metadata: {name: state}                   # the agent's state and history
+      spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}

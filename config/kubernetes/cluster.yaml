@@ -11,17 +11,29 @@ data:
     checks:
       cluster: {type: cloudspace, level: readiness, cloudspace: this-cluster, every: 1m, timeout: 20s}
 ---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: quorate-cluster, namespace: kube-system}   # the agent's history and silences
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
+---
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: quorate-cluster, namespace: kube-system}
 spec:
   replicas: 1
+  strategy: {type: Recreate}                    # only one agent can use the volume
   selector: {matchLabels: {app: quorate-cluster}}
   template:
     metadata: {labels: {app: quorate-cluster}}
     spec:
       serviceAccountName: quorate
-      securityContext: {runAsNonRoot: true, runAsUser: 999, runAsGroup: 999, seccompProfile: {type: RuntimeDefault}}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 999
+        runAsGroup: 999
+        fsGroup: 999
+        fsGroupChangePolicy: OnRootMismatch     # otherwise each mount changes the mode of every file
+        seccompProfile: {type: RuntimeDefault}
       containers:
         - name: quorate
           image: quorate:local
@@ -36,4 +48,4 @@ spec:
             - {name: state, mountPath: /var/lib/quorate}
       volumes:
         - {name: config, configMap: {name: quorate-cluster}}
-        - {name: state, emptyDir: {}}
+        - {name: state, persistentVolumeClaim: {claimName: quorate-cluster}}

@@ -1,4 +1,4 @@
-# Three etcd servers, instead of consul.yaml. They have no users; the NetworkPolicy blocks all other clients.
+# Three etcd servers, instead of consul.yaml. They admit only the certificates of the Secret `quorate`.
 # Never give quorate the etcd of Kubernetes itself.
 apiVersion: v1
 kind: Service
@@ -58,21 +58,40 @@ spec:
           args:
             - --name=$(POD)
             - --data-dir=/var/lib/etcd/data
-            - --listen-client-urls=http://0.0.0.0:2379
-            - --listen-peer-urls=http://0.0.0.0:2380
-            - --advertise-client-urls=http://$(POD).etcd:2379
-            - --initial-advertise-peer-urls=http://$(POD).etcd:2380
-            - --initial-cluster=etcd-0=http://etcd-0.etcd:2380,etcd-1=http://etcd-1.etcd:2380,etcd-2=http://etcd-2.etcd:2380
+            - --listen-client-urls=https://0.0.0.0:2379
+            - --listen-peer-urls=https://0.0.0.0:2380
+            - --advertise-client-urls=https://$(POD).etcd:2379
+            - --initial-advertise-peer-urls=https://$(POD).etcd:2380
+            - --initial-cluster=etcd-0=https://etcd-0.etcd:2380,etcd-1=https://etcd-1.etcd:2380,etcd-2=https://etcd-2.etcd:2380
+            - --listen-metrics-urls=http://0.0.0.0:2381   # only /health and /metrics
             - --auto-compaction-retention=10m   # by default etcd keeps every revision, until its quota stops all writes
-          env: [{name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}]
+          env:
+            - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: ETCD_CLIENT_CERT_AUTH, value: "true"}
+            - {name: ETCD_TRUSTED_CA_FILE, value: /etc/etcd/coordinator-ca.pem}
+            - {name: ETCD_CERT_FILE, value: /etc/etcd/coordinator-server.pem}
+            - {name: ETCD_KEY_FILE, value: /etc/etcd/coordinator-server.pem}
+            - {name: ETCD_PEER_CLIENT_CERT_AUTH, value: "true"}
+            - {name: ETCD_PEER_TRUSTED_CA_FILE, value: /etc/etcd/coordinator-ca.pem}
+            - {name: ETCD_PEER_CERT_FILE, value: /etc/etcd/coordinator-server.pem}
+            - {name: ETCD_PEER_KEY_FILE, value: /etc/etcd/coordinator-server.pem}
+            - {name: ETCD_EXPERIMENTAL_PEER_SKIP_CLIENT_SAN_VERIFICATION, value: "true"}
           readinessProbe:
-            httpGet: {path: /health, port: 2379}   # through the leader
+            httpGet: {path: /health, port: 2381}   # through the leader
             periodSeconds: 5
           # In a drain, a primary on this node then releases its lease before etcd's election. This action needs Kubernetes 1.30.
           lifecycle: {preStop: {sleep: {seconds: 5}}}
           resources: {requests: {cpu: 100m, memory: 128Mi}}
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
-          volumeMounts: [{name: data, mountPath: /var/lib/etcd}]
+          volumeMounts: [{name: data, mountPath: /var/lib/etcd}, {name: secrets, mountPath: /etc/etcd}]
+      volumes:
+        - name: secrets
+          secret:
+            secretName: quorate
+            defaultMode: 0440
+            items:
+              - {key: coordinator-ca.pem, path: coordinator-ca.pem}
+              - {key: coordinator-server.pem, path: coordinator-server.pem}
   volumeClaimTemplates:
     - metadata: {name: data}
       spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 4Gi}}}

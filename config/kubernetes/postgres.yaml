@@ -6,8 +6,12 @@ data:
   quorate.yaml: |
     state_dir: /var/lib/postgresql/data/quorate
     coordination:                               # consul.yaml or etcd.yaml; or your own servers, with their credentials and ca
-      consul: {url: ["http://consul-0.consul:8500", "http://consul-1.consul:8500", "http://consul-2.consul:8500"]}
-      #etcd: {url: ["http://etcd-0.etcd:2379", "http://etcd-1.etcd:2379", "http://etcd-2.etcd:2379"]}
+      consul:                                   # or etcd, with the second url
+        url: ["https://consul-0.consul:8501", "https://consul-1.consul:8501", "https://consul-2.consul:8501"]
+        #url: ["https://etcd-0.etcd:2379", "https://etcd-1.etcd:2379", "https://etcd-2.etcd:2379"]
+        ca: /etc/quorate/secrets/coordinator-ca.pem
+        cert: /etc/quorate/secrets/coordinator-client.pem
+        tls_server_name: localhost              # a name in the certificate of either
     api:
       tokens_file: /etc/quorate/secrets/tokens.yaml
       peer_key_file: /etc/quorate/secrets/peer.key

@@ -43,9 +43,7 @@ def files(
     if to is not None:
         _write({to / path.relative_to(requested.parent if is_file else requested): _text(path) for path in selected}, force=force)
         if any(path.suffix == ".service" for path in selected) and sys.prefix != UNITS_PREFIX:
-            echo_stderr(
-                f"warning: the units start {UNITS_PREFIX}/bin/quorate, but this quorate is in {sys.prefix}; adjust ExecStart and ExecReload"
-            )
+            echo_stderr(f"warning: the units start {UNITS_PREFIX}/bin/quorate, but this quorate is in {sys.prefix}; adjust each Exec line")
     elif is_file:
         typer.echo(_text(requested).encode(), nl=False)
     else:

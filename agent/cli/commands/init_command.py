@@ -7,12 +7,12 @@ import pwd
 import socket
 import sys
 from dataclasses import dataclass, replace
-from enum import StrEnum
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from agent.cli.commands.coordinator_commands import Coordinator
 from agent.cli.defaults import DEFAULT_FILE
 from agent.cli.options import ConfigOption, GroupArgument, NodeOption, echo, echo_stderr, load_configuration, local_node, require_known
 from agent.cli.restore_options import BackupOption, RepoOption, TargetOption, TimelineOption, target_of
@@ -36,11 +36,11 @@ ADDRESS_HELP = "Address at which other hosts reach this one."
 DATA_DIR_HELP = "Select the local PostgreSQL by data directory."
 WITNESS_HELP = "Add a witness, which only votes. Repeatable."
 CONSUL_HELP = "URL of a Consul server or agent. Repeatable."
-CONSUL_CONFIG_HELP = "Also write a configuration for Consul servers on these hosts."
+CONSUL_CONFIG_HELP = "Also write a configuration for Consul servers on these hosts, and their CA."
 CONSUL_POLICY_HELP = "Also write the Consul ACL policy for quorate's token."
 COORDINATOR_HELP = "The coordinator to use (default: that of the other options or the imported files, or else consul)."
 ETCD_HELP = "Client URL of an etcd server. Repeat it for each server."
-ETCD_CONFIG_HELP = "Also write NODE.env, the configuration of an etcd server, for each of these hosts."
+ETCD_CONFIG_HELP = "Also write NODE.env, the configuration of an etcd server, for each of these hosts, and their CA."
 ETCD_POLICY_HELP = "Also write a script that creates quorate's etcd user, with access to its keys only."
 REPLACE_SENTINEL_HELP = "Let quorate fail over the Redis that Sentinel manages, and answer Sentinel's clients."
 OUTPUT_HELP = f"File to write, with the secrets beside it (default: {DEFAULT_FILE}, or quorate/quorate.yaml beside a Compose file)."
@@ -59,13 +59,6 @@ COMMAND_HELP = "A command that creates the cluster in $PGDATA in place of initdb
 ANSWERS_HELP = "A partial quorate.yaml. Its values override detected values."
 
 
-class Coordinator(StrEnum):
-    """The choices of --coordinator."""
-
-    CONSUL = "consul"
-    ETCD = "etcd"
-
-
 @dataclass(frozen=True, slots=True)
 class CoordinatorFiles:
     """Where to write the files for the coordinator's servers. None means that one is not wanted."""
@@ -74,6 +67,12 @@ class CoordinatorFiles:
     consul_policy: Path | None
     etcd_config: Path | None
     etcd_policy: Path | None
+
+    def existing_server_files(self) -> list[Path] | None:
+        """Return the servers' files that an earlier run may have left, or None if none is wanted."""
+        if self.etcd_config is not None:
+            return [*self.etcd_config.glob("*.env")]
+        return None if self.consul_config is None else [self.consul_config]
 
 
 @app.command()
@@ -112,8 +111,8 @@ def init(
     """Generate the initial quorate.yaml.
 
     Detects the local server or imports another tool's configuration, and prompts for the rest. Run it on the primary's host. It replaces
-    only files that it has written, and keeps a backup. A second run changes no password. For Compose files, it writes checks for all
-    services and an override file with a sidecar.
+    only files that it has written, and keeps a backup. A second run changes no password, CA or prefix. For Compose files, it writes
+    checks for all services and an override file with a sidecar.
 
     Example: quorate init --member pg2=192.0.2.12 --member pg3=192.0.2.13 --vip 192.0.2.100/24 --apply
     """
@@ -235,22 +234,26 @@ def _init_stack(
 
 def _init_hosts(options: InitOptions, output: Path, paths: CoordinatorFiles, *, yes: bool, apply: bool) -> int:
     """Write the configuration for agents on hosts, and return the exit code."""
-    from agent.setup import assembly, detect_postgres  # noqa: PLC0415 - not needed for --help
+    from agent.setup import assembly, coordinator_access, detect_postgres  # noqa: PLC0415 - not needed for --help
     from agent.setup.atomic_files import write_if_changed  # noqa: PLC0415 - not needed for --help
     from agent.setup.own_files import require_replaceable  # noqa: PLC0415 - not needed for --help
 
     draft, server = assembly.discover(options)
     if not yes and sys.stdin.isatty():
         options = _prompt_for_options(draft, options)
-    assembly.complete(draft, options, output.absolute().parent, assembly.read_previous(output))
+    directory = output.absolute().parent
+    previous = assembly.read_previous(output)
+    assembly.complete(draft, options, directory, previous)
+    coordinator_access.add_prefix(draft, directory, previous)
+    has_tls = coordinator_access.add_certificates(draft, directory, previous, paths.existing_server_files())
     _print_remarks(draft)
-    server_files = _coordinator_files(draft, paths)  # any error here must be raised before a file is written
+    server_files = _coordinator_files(draft, paths, has_tls=has_tls)  # any error here must be raised before a file is written
     require_replaceable((output, *server_files))
     is_complete = _write(draft, output, _agent_uid(draft, server))
     for file, text in server_files.items():
         echo(write_if_changed(file, text, 0o644))
     if isinstance(server, detect_postgres.RunningPostgres):
-        _prepare_postgres(draft, output.absolute().parent, server, apply=apply)
+        _prepare_postgres(draft, directory, server, apply=apply)
     elif apply and any(group["engine"] == "postgres" for group in draft.groups().values()):
         echo_stderr("action required: no roles were created because PostgreSQL is not running here. Run this as root on the primary's host")
         return EXIT_INCOMPLETE
@@ -306,7 +309,7 @@ def _prompt_for_client(draft: Draft, options: InitOptions) -> InitOptions:
     return replace(options, client=replace(options.client, connection=client or None, password_file=Path(file) if file else None))
 
 
-def _coordinator_files(draft: Draft, paths: CoordinatorFiles) -> dict[Path, str]:
+def _coordinator_files(draft: Draft, paths: CoordinatorFiles, *, has_tls: bool) -> dict[Path, str]:
     from agent.setup.consul_server import consul_configuration, consul_policy  # noqa: PLC0415 - not needed for --help
     from agent.setup.coordinator import node_addresses, server_addresses  # noqa: PLC0415 - not needed for --help
     from agent.setup.etcd_server import etcd_environment_file, etcd_policy  # noqa: PLC0415 - not needed for --help
@@ -315,14 +318,14 @@ def _coordinator_files(draft: Draft, paths: CoordinatorFiles) -> dict[Path, str]
     if paths.consul_policy is not None:
         texts[paths.consul_policy] = consul_policy(draft.keys)
     if paths.consul_config is not None:
-        texts[paths.consul_config] = consul_configuration(node_addresses(draft))
+        texts[paths.consul_config] = consul_configuration(node_addresses(draft), has_tls=has_tls)
     if paths.etcd_policy is not None:
         texts[paths.etcd_policy] = etcd_policy(draft.keys)
     if paths.etcd_config is not None:
         if paths.etcd_config.exists() and not paths.etcd_config.is_dir():
             raise UsageError(f"--etcd-config: {paths.etcd_config} is not a directory; each server gets its own file")
         servers = server_addresses(node_addresses(draft), "--etcd-config")
-        texts |= {paths.etcd_config / f"{name}.env": etcd_environment_file(name, servers) for name in servers}
+        texts |= {paths.etcd_config / f"{name}.env": etcd_environment_file(name, servers, has_tls=has_tls) for name in servers}
     return texts
 
 

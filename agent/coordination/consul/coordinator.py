@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterator
+from dataclasses import replace
 from functools import partial
 from typing import TypeVar
 
@@ -103,10 +104,17 @@ class ConsulCoordinator:
         return tuple(self._setting_warnings())
 
     async def is_readable_anonymously(self) -> bool:
-        anonymous = ConsulClient(self._config.urls, self._access.tls, lambda: None, self._clock)
+        access = Access(ConsulConfig(self._config.urls, tls=replace(self._config.tls, cert=None, key=None)))
+        anonymous = ConsulClient(self._config.urls, access.tls, access.token, self._clock)
+        request = get_key(self._config.prefix, IDENTITY_KEY)
         try:
-            await anonymous.send(get_key(self._config.prefix, IDENTITY_KEY), DEFAULT_TIMEOUT_S)
+            await anonymous.send(request, DEFAULT_TIMEOUT_S)
         except CoordinationRefused:
+            return False
+        except CoordinationError:
+            if self._config.tls.cert is None:
+                raise
+            await self._client.send(request, DEFAULT_TIMEOUT_S)  # a refused handshake can look like an outage
             return False
         finally:
             await anonymous.close()

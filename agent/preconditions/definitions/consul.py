@@ -35,7 +35,7 @@ async def consul_tolerance(context: Context) -> AsyncIterator[Observation]:
     """Consul keeps its quorum, and stays reachable, if any one host is lost."""
     consul = coordinator.running_coordinator(context, ConsulCoordinator)
     async for observation in coordinator.tolerance_failures(
-        context, consul, "consul operator raft remove-peer -id=", '. The token needs operator = "read"'
+        context, consul, "quorate coordinator run consul operator raft remove-peer -id=", '. The token needs operator = "read"'
     ):
         yield observation
 
@@ -44,7 +44,7 @@ async def consul_tolerance(context: Context) -> AsyncIterator[Observation]:
     Scope.NODE,
     Severity.CRITICAL,
     consequence="agents cannot reach that Consul server from then on",
-    remedy="Renew its certificate, and run `consul reload` there",
+    remedy="Renew its certificate, and run `systemctl reload consul` there",
     names=(
         ResultName(
             "consul_certificate",
@@ -122,11 +122,11 @@ async def consul_timing(context: Context) -> AsyncIterator[Observation]:
     Scope.DOCTOR,
     Severity.INFO,
     consequence="anyone who can reach it can cause a failover",
-    remedy="Enable ACLs (docs/maintenance.md#turn-on-consuls-acls)",
+    remedy="Require client certificates (docs/maintenance.md#close-an-open-coordinator), or enable ACLs",
 )
 async def consul_acls(context: Context) -> AsyncIterator[Observation]:
-    """Consul requires a token."""
-    for observation in await coordinator.open_clusters(context, ConsulCoordinator, "token"):
+    """Consul requires a token or a client certificate."""
+    for observation in await coordinator.open_clusters(context, ConsulCoordinator, "token or client certificate"):
         yield observation
 
 

@@ -38,7 +38,7 @@ async def etcd_tolerance(context: Context) -> AsyncIterator[Observation]:
     etcd = coordinator.running_coordinator(context, EtcdCoordinator)
     for url in await etcd.foreign_urls():
         yield _foreign_server(url)
-    async for observation in coordinator.tolerance_failures(context, etcd, "etcdctl member remove "):
+    async for observation in coordinator.tolerance_failures(context, etcd, "quorate coordinator run etcdctl member remove "):
         yield observation
     hosts = {urlsplit(url).hostname for url in coordinator.connection_of(context).urls}
     with contextlib.suppress(CoordinationError):  # reported above
@@ -70,7 +70,8 @@ async def etcd_alarms(context: Context) -> AsyncIterator[Observation]:
         yield unknown("", f"{context.node} cannot read etcd's alarms: {error}")
         return
     for alarm in sorted(alarms):
-        remedy = None if alarm == "NOSPACE" else "Replace the server that `etcdctl alarm list` names, and run `etcdctl alarm disarm`"
+        replacement = "Replace the server that `quorate coordinator run etcdctl alarm list` names, and repeat that with `alarm disarm`"
+        remedy = None if alarm == "NOSPACE" else replacement
         yield failed(alarm, f"etcd has raised the alarm {alarm}", remedy=remedy)
 
 
@@ -151,7 +152,7 @@ async def etcd_servers(context: Context) -> AsyncIterator[Observation]:
     Scope.DOCTOR,
     Severity.INFO,
     consequence="anyone who can reach it can cause a failover",
-    remedy="Enable authentication, or require client certificates (docs/etcd.md#users-and-tls)",
+    remedy="Require client certificates (docs/maintenance.md#close-an-open-coordinator), or enable authentication",
 )
 async def etcd_authentication(context: Context) -> AsyncIterator[Observation]:
     """The etcd cluster requires a password or a client certificate."""

@@ -1,4 +1,4 @@
-"""The files that turn a Compose Postgres into a failover group on the same Docker host. Pure.
+"""The files that turn a Compose Postgres into a failover group on the same Docker host.
 
 Each member extends the original service, so it runs the user's image, to which a volume adds /opt/quorate. The first one has the original
 data. The original service keeps its image, name, networks and ports, and runs HAProxy. The monitoring sidecar is the witness.
@@ -13,7 +13,7 @@ import shlex
 from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
 
-from agent.setup import etcd_server
+from agent.setup import credentials, etcd_server
 from agent.setup.compose.interpolation import escape
 from agent.setup.compose.override import API_PORT, SECRETS_DIR, SIDECAR, Definition, Layout, Replace, agent_service
 from agent.setup.compose.project import Service, is_true, mapping, words
@@ -22,6 +22,9 @@ from agent.setup.import_result import Keys, to_name
 NETWORK = "quorate"
 ROLES = {"monitor": "quorate", "replication": "quorate_replication", "rewind": "quorate_rewind"}
 CLIENT_PORTS = {"consul": 8500, "etcd": etcd_server.CLIENT_PORT}
+TLS_CLIENT_PORTS = CLIENT_PORTS | {"consul": 8501}
+SERVER_SECRETS = "secrets/coordinator/mounted"
+"""The servers' user is unknown, so all users can read these files. On the host, the directory above them is private."""
 WITNESS_OCTET = 10
 PROXY_HEALTH_PORT = 8404
 MEMBER_DROPS = frozenset({"container_name", "depends_on", "expose", "hostname", "labels", "mac_address", "networks", "ports"})
@@ -70,6 +73,8 @@ class Adoption:
     kept_slots: tuple[str, ...] = ()
     has_sidecars: bool = True
     """Each member is two containers, as up to release 0.5.0."""
+    has_tls: bool = False
+    """The coordinator requires certificates. Up to release 0.6.0 it did not, and it stays as it is."""
 
     @property
     def servers(self) -> dict[str, int]:
@@ -146,10 +151,12 @@ def configuration_keys(adoption: Adoption) -> Keys:
         node: {"address": adoption.address(node), "api": f"{adoption.address(node)}:{API_PORT}", "listen": f"0.0.0.0:{API_PORT}"}
         for node in (SIDECAR, *adoption.members)
     }
-    urls = {name: f"http://{adoption.address(name)}:{CLIENT_PORTS[adoption.coordinator]}" for name in adoption.servers}
+    scheme, ports = ("https", TLS_CLIENT_PORTS) if adoption.has_tls else ("http", CLIENT_PORTS)
+    urls = {name: f"{scheme}://{adoption.address(name)}:{ports[adoption.coordinator]}" for name in adoption.servers}
+    tls = credentials.client_keys(adoption.coordinator, SECRETS_DIR) if adoption.has_tls else {}
     group: Keys = {"engine": "postgres", "members": {member: {} for member in adoption.members}, "witnesses": [SIDECAR]}
     return {
-        "coordination": {adoption.coordinator: {"url": [*urls.values()]}},
+        "coordination": {adoption.coordinator: {"url": [*urls.values()], **tls}},
         "api": {"peer_key_file": f"{SECRETS_DIR}/peer.key"},
         "nodes": nodes,
         "checks": {name: {"type": adoption.coordinator, "url": url, "severity": "warning"} for name, url in urls.items()},
@@ -269,25 +276,30 @@ def _member_variables(adoption: Adoption, original: Service) -> dict[str, str]:
 
 
 def _coordinator_server(adoption: Adoption, layout: Layout, name: str) -> Definition:
-    server = _etcd_server(adoption, name) if adoption.coordinator == "etcd" else _consul_server(layout, name)
+    server = _etcd_server(adoption, name) if adoption.coordinator == "etcd" else _consul_server(adoption, layout, name)
+    if adoption.has_tls:
+        server["volumes"].append(f"{layout.directory}/{SERVER_SECRETS}:{credentials.SERVER_DIRS[adoption.coordinator]}:ro,z")
     return server | {"hostname": name, "networks": {NETWORK: {"ipv4_address": adoption.address(name)}}, "restart": "unless-stopped"}
 
 
-def _consul_server(layout: Layout, name: str) -> Definition:
+def _consul_server(adoption: Adoption, layout: Layout, name: str) -> Definition:
+    gossip = [f"-config-file={credentials.SERVER_DIRS['consul']}/{credentials.GOSSIP}"] if adoption.has_tls else []
     return {
         "image": "${QUORATE_CONSUL_IMAGE:-hashicorp/consul:1.19}",
-        "entrypoint": ["consul", "agent", "-config-file=/etc/consul.hcl"],
+        "entrypoint": ["consul", "agent", "-config-file=/etc/consul.hcl", *gossip],
         "user": "consul",
         "volumes": [f"{name}:/consul/data", f"{layout.directory}/consul.hcl:/etc/consul.hcl:ro,z"],
     }
 
 
 def _etcd_server(adoption: Adoption, name: str) -> Definition:
+    addresses = {server: adoption.address(server) for server in adoption.servers}
+    variables = etcd_server.server_variables(name, addresses, has_tls=adoption.has_tls)
     return {
         "image": "${QUORATE_ETCD_IMAGE:?set it in .env to the image in the release notes of etcd}",
         "entrypoint": ["etcd"],
         "user": "0",  # the image has no directory of another user, from which a new volume could take its owner
         "cap_drop": ["ALL"],
-        "environment": etcd_server.server_variables(name, {server: adoption.address(server) for server in adoption.servers}),
+        "environment": variables | (etcd_server.tls_variables() if adoption.has_tls else {}),
         "volumes": [f"{name}:{etcd_server.STATE_DIR}"],
     }

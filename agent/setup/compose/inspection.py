@@ -115,7 +115,8 @@ def inspect(project: Project, name: str, coordinator: str = "consul") -> Inspect
     config_file = "" if settings["config_file"] == f"{data_dir}/postgresql.conf" else settings["config_file"]
     target = "" if mount is None else str(mount.target)
     identity = (name, container.superuser, int(settings["port"]), int(uid), int(gid))
-    adoption = _joining(Adoption(*identity, target, data_dir, config_file, _free_network(), coordinator=coordinator), container, [facts])
+    new = Adoption(*identity, target, data_dir, config_file, _free_network(), coordinator=coordinator, has_tls=True)
+    adoption = _joining(new, container, [facts])
     obstacles = [
         *_mount_obstacles(project, service, adoption, mount, container),
         *_project_obstacles(project, service, adoption),

@@ -13,8 +13,9 @@ from typing import cast
 
 from agent.configuration.loader import parse, read_text
 from agent.configuration.parsing.document import read_foreign_document
+from agent.setup import consul_server, credentials
 from agent.setup.assembly import overlay
-from agent.setup.atomic_files import has_text, make_public_directory, write_atomically, write_if_changed
+from agent.setup.atomic_files import has_text, make_private_directory, make_public_directory, write_atomically, write_if_changed
 from agent.setup.build_contexts import Build
 from agent.setup.compose import group, image
 from agent.setup.compose.command import DockerError, run_compose, run_docker
@@ -86,11 +87,19 @@ class StackFiles:
         elif self.directory.stat().st_mode & 0o005 != 0o005:
             yield f"warning: the sidecar runs as another user, and may be unable to read {self.directory}; run chmod o+rx on it"
         directory = self.directory / "secrets"
-        secret_files = (directory / name for name in (*self.secrets, *self.passwords))
+        server_names = ["coordinator"] if credentials.SERVER in self.secrets else []
+        secret_files = (directory / name for name in (*self.secrets, *self.passwords, *server_names))
         yield from ignore_secrets(secret_files, self.output, self.texts[self.output], self.builds)
-        missing = {name: secret for name, secret in self.secrets.items() if not os.path.lexists(directory / name)}
+        kept = {name for name in self.secrets if os.path.lexists(directory / name)} - {credentials.SERVER}  # it follows the addresses
+        missing = {name: secret for name, secret in self.secrets.items() if name not in kept}
         for name, secret in (missing | self.passwords).items():
             write_if_changed(directory / name, f"{secret}\n", 0o600)
+        if credentials.SERVER in self.secrets:
+            mounted = self.directory / group.SERVER_SECRETS
+            make_private_directory(mounted.parent)
+            make_public_directory(mounted)
+            for name in self.secrets.keys() & {credentials.CA, credentials.SERVER, credentials.GOSSIP}:
+                write_atomically(mounted / name, f"{self.secrets[name]}\n", mode=0o644, keeps_backup=False)
 
     def write_build_context(self, directory: Path) -> None:
         for name, content in (("Dockerfile", self.context.dockerfile.encode()), (image.ARCHIVE, self.context.archive)):
@@ -198,6 +207,9 @@ def _secrets(directory: Path, adoption: Adoption | None) -> dict[str, str]:
         name: read_secret(directory / name) if (directory / name).exists() else "".join(clock.nonce() for _ in range(4))
         for name in (*GENERATED_SECRETS, *(() if adoption is None else GROUP_SECRETS))
     }
+    if adoption is not None and adoption.has_tls:
+        addresses = [*map(adoption.address, adoption.servers)]
+        secrets |= credentials.complete_credentials(directory, has_gossip=adoption.coordinator == "consul", server_hosts=addresses)
     entries = (f'  - {{name: {role}, roles: [{role}], token: "{secrets[f"{role}.token"]}"}}' for role in ("operator", "read"))
     return secrets | {"tokens.yaml": "\n".join(("tokens:", *entries))}
 
@@ -206,7 +218,8 @@ def _group_files(adoption: Adoption) -> Mapping[str, str]:
     files = {"haproxy.cfg": haproxy_configuration(adoption)}
     if adoption.coordinator == "consul":  # etcd's settings are in the override file
         consul = (shipped.directory() / "config/compose/consul.hcl").read_text(encoding="utf-8").partition("\n")[2]
-        files["consul.hcl"] = f"{MARKER}.\n" + consul.replace('"consul', '"quorate-consul')
+        access = consul_server.tls_settings() if adoption.has_tls else 'client_addr = "0.0.0.0"\n'
+        files["consul.hcl"] = f"{MARKER}.\n" + consul.replace('"consul', '"quorate-consul') + access
     return files
 
 

@@ -3,7 +3,10 @@
 # Every host also runs a Consul server and an instance of the shop. `make tour` runs this file; docs/full-stack.md explains it.
 coordination:
   consul:
-    url: [http://127.0.0.1:8500, http://192.0.2.11:8500, http://192.0.2.12:8500, http://192.0.2.13:8500]
+    url: [https://127.0.0.1:8501, https://192.0.2.11:8501, https://192.0.2.12:8501, https://192.0.2.13:8501]
+    ca: /etc/quorate/coordinator-ca.pem         # `quorate init --consul-config` writes these
+    cert: /etc/quorate/coordinator-client.pem
+    tls_server_name: server.dc1.consul
 nodes:
   node1: {address: 192.0.2.11, api: 192.0.2.11:8480}
   node2: {address: 192.0.2.12, api: 192.0.2.12:8480}
@@ -69,7 +72,7 @@ checks:
   postgres: {type: postgres, level: deep, dsn: host=127.0.0.1 user=quorate dbname=postgres,
              password_file: /etc/quorate/monitor.password, severity: warning}
   redis: {type: redis, level: deep, host: 127.0.0.1, password_file: /etc/quorate/redis.password, severity: warning}
-  consul: {type: consul, level: deep, url: "http://127.0.0.1:8500", severity: warning}
+  consul: {type: consul, level: deep, severity: warning}
 
 gates:
   ha: {needs: [east, east/workers, west, west/workers], hold: 10s}   # a deployment waits for it with: quorate gate ha --wait 75m

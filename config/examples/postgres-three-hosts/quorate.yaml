@@ -4,7 +4,10 @@
 # cleanup_dead_servers = false }` lets it survive a second failure soon after the first.
 coordination:
   consul:
-    url: [http://127.0.0.1:8500, http://192.0.2.11:8500, http://192.0.2.12:8500, http://192.0.2.13:8500]
+    url: [https://127.0.0.1:8501, https://192.0.2.11:8501, https://192.0.2.12:8501, https://192.0.2.13:8501]
+    ca: /etc/quorate/coordinator-ca.pem         # `quorate init --consul-config` writes these
+    cert: /etc/quorate/coordinator-client.pem
+    tls_server_name: server.dc1.consul
     token_file: /etc/quorate/consul.token   # ACL policy: config/consul/policy.hcl
 nodes:
   pg1: {address: 192.0.2.11, api: 192.0.2.11:8480}

@@ -5,7 +5,10 @@
 # In each redis.conf, set `unixsocket`, `masterauth` and the three ACL users below. Only quorate may set `replicaof`.
 coordination:
   consul:
-    url: [http://127.0.0.1:8500, http://192.0.2.11:8500, http://192.0.2.12:8500, http://192.0.2.13:8500]
+    url: [https://127.0.0.1:8501, https://192.0.2.11:8501, https://192.0.2.12:8501, https://192.0.2.13:8501]
+    ca: /etc/quorate/coordinator-ca.pem         # `quorate init --consul-config` writes these
+    cert: /etc/quorate/coordinator-client.pem
+    tls_server_name: server.dc1.consul
     token_file: /etc/quorate/consul.token   # ACL policy: config/consul/policy.hcl
 nodes:
   redis1: {address: 192.0.2.11, api: 192.0.2.11:8480}

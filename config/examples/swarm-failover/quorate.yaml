@@ -2,7 +2,11 @@
 # The members of stack.yaml. Each takes its node name from the host name of its container.
 state_dir: /var/lib/postgresql/data/quorate   # on the database volume, so that state and data stay together
 coordination:
-  consul: {url: ["http://consul-host1:8500", "http://consul-host2:8500", "http://consul-host3:8500"]}
+  consul:
+    url: ["https://consul-host1:8501", "https://consul-host2:8501", "https://consul-host3:8501"]
+    ca: /etc/quorate/secrets/coordinator-ca.pem
+    cert: /etc/quorate/secrets/coordinator-client.pem
+    tls_server_name: server.dc1.consul
 api:
   tokens_file: /etc/quorate/secrets/tokens.yaml
   peer_key_file: /etc/quorate/secrets/peer.key

@@ -23,7 +23,8 @@ services:
       QUORATE_TOKEN_FILE: /etc/quorate/secrets/operator.token
       RES_OPTIONS: timeout:1 attempts:1         # a standby is not promoted while it looks up the name of a task that has stopped
     configs: [{source: quorate, target: /etc/quorate/quorate.yaml}]
-    secrets: [admin.password, monitor.password, replication.password, rewind.password, peer.key, tokens.yaml, operator.token]
+    secrets: [admin.password, monitor.password, replication.password, rewind.password, peer.key, tokens.yaml, operator.token,
+      coordinator-ca.pem, coordinator-client.pem]
     volumes:
       - data:/var/lib/postgresql                # up to Postgres 17, the image has its volume at the second path
       - data:/var/lib/postgresql/data
@@ -36,9 +37,10 @@ services:
   consul:
     image: ${CONSUL_IMAGE:-hashicorp/consul:1.19}
     hostname: consul-{{.Node.Hostname}}
-    entrypoint: [consul, agent, -config-file=/etc/consul.hcl]
+    entrypoint: [consul, agent, -config-file=/etc/consul.hcl, -config-file=/run/secrets/consul-gossip.hcl]
     user: consul
     configs: [{source: consul, target: /etc/consul.hcl}]
+    secrets: [coordinator-ca.pem, coordinator-server.pem, consul-gossip.hcl]
     volumes: ["consul:/consul/data"]
     networks: [group]
     deploy: *on-each-host
@@ -51,9 +53,9 @@ services:
     networks: [group, database]
     deploy: *on-each-host
 
-networks:
-  group: {}                                     # Consul has no access control here, so attach nothing else
-  database: {name: database, attachable: true}
+networks:                                       # encrypted with IPsec, which the hosts' kernels and firewalls must allow
+  group: {driver_opts: {encrypted: "true"}}
+  database: {name: database, attachable: true, driver_opts: {encrypted: "true"}}
 
 configs:                                        # Swarm cannot change a config, so each version needs its own name
   quorate: {file: quorate.yaml, name: "pg-quorate-${QUORATE_REVISION:-1}"}
@@ -68,5 +70,9 @@ secrets:
   peer.key: {file: secrets/peer.key}
   tokens.yaml: {file: secrets/tokens.yaml}
   operator.token: {file: secrets/operator.token}
+  coordinator-ca.pem: {file: secrets/coordinator-ca.pem}
+  coordinator-client.pem: {file: secrets/coordinator-client.pem}
+  coordinator-server.pem: {file: secrets/coordinator-server.pem}
+  consul-gossip.hcl: {file: secrets/consul-gossip.hcl}
 
 volumes: {data: {}, consul: {}}

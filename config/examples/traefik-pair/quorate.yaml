@@ -4,7 +4,10 @@
 # listen on all addresses (":443"), not only on the VIP.
 coordination:
   consul:
-    url: [http://127.0.0.1:8500, http://192.0.2.31:8500, http://192.0.2.32:8500, http://192.0.2.33:8500]
+    url: [https://127.0.0.1:8501, https://192.0.2.31:8501, https://192.0.2.32:8501, https://192.0.2.33:8501]
+    ca: /etc/quorate/coordinator-ca.pem         # `quorate init --consul-config` writes these
+    cert: /etc/quorate/coordinator-client.pem
+    tls_server_name: server.dc1.consul
     token_file: /etc/quorate/consul.token   # ACL policy: config/consul/policy.hcl
 nodes:
   edge1: {address: 192.0.2.31, api: 192.0.2.31:8480}

@@ -21,7 +21,7 @@ YEAR_S = 365 * 86400
 
 def test_consul_server_with_the_shipped_settings_starts_after_a_year_offline(tmp_path: Path) -> None:
     texts = (
-        consul_configuration({f"pg{number}": f"192.0.2.{number}" for number in (1, 2, 3)}),
+        consul_configuration({f"pg{number}": f"192.0.2.{number}" for number in (1, 2, 3)}, has_tls=True),
         (CONFIG / "compose" / "consul.hcl").read_text(),
         (CONFIG / "kubernetes" / "consul.yaml").read_text(),
     )

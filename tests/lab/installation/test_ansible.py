@@ -17,6 +17,7 @@ from agent import __version__
 from tests.install.needs import DEBIAN_PYTHONS
 from tests.lab.engines.postgres_template import LEFT_BY_AN_APPLICATION
 from tests.lab.installation.debian.ansible import Run, connection_settings, environment, interrupt_playbook, playbook_program, run_playbook
+from tests.lab.installation.debian.coordinator import assert_admits_no_stranger
 from tests.lab.installation.debian.group import POSTMASTER, THREE_HOSTS, findings, history, install_etcd, status
 from tests.lab.installation.debian.hosts import DebianHosts, debian_hosts
 from tests.lab.installation.debian.load import write_load
@@ -192,7 +193,7 @@ def assert_harmful_change_stops_at_the_first_host(workstation: Workstation) -> N
     assert workstation.on_each("cat /etc/quorate/quorate.yaml") == before
     times = workstation.on_each("stat -c %Z /etc/quorate/quorate.yaml")
     assert [name for name in THREE_HOSTS if times[name] != untouched[name]] == ["pg2"]
-    assert workstation.hosts.run_on("pg2", "ls /var/cache/quorate") == "quorate.deb"
+    assert workstation.hosts.run_on("pg2", "ls /var/cache/quorate").split() == ["files.json", "quorate.deb"]
     workstation.edit(harmful, "address: 192.0.2.100/24")
 
 
@@ -229,7 +230,23 @@ def test_the_role_creates_a_group_and_touches_nothing_that_is_in_use(coordinator
             assert (hosts.run_on("pg1", POSTMASTER), hosts.sql("pg2", "TABLE orders")) == (postmaster, "42")
         assert {path.stat().st_mode & 0o077 for path in (tmp_path / "etc", *(tmp_path / "etc" / name for name in SECRETS))} == {0}
         assert run_playbook(program, hosts, tmp_path).changed_hosts == set()
+        assert_admits_no_stranger(hosts, coordinator)
+        assert_deleted_secret_leaves_the_hosts(program, hosts, tmp_path)
         hosts.sql("pg1", "CREATE TABLE invoices AS SELECT 7")
         hosts.hosts["pg1"].crash()
         hosts.retry_on("edge1", "quorate status | grep 'primary: pg2'")
         assert hosts.sql("pg2", "TABLE invoices") == "7"
+
+
+def assert_deleted_secret_leaves_the_hosts(program: Path, hosts: DebianHosts, directory: Path) -> None:
+    def present() -> set[str]:
+        return {hosts.run_on(name, "cd /etc/quorate; echo *.extra") for name in THREE_HOSTS}
+
+    for name in THREE_HOSTS:
+        hosts.run_on(name, "touch /etc/quorate/own.extra")
+    (directory / "etc/secret.extra").write_text("a password", encoding="ascii")
+    assert run_playbook(program, hosts, directory, "-e", "quorate_settle_s=0").exit_code == 0
+    assert present() == {"own.extra secret.extra"}
+    (directory / "etc/secret.extra").unlink()
+    assert run_playbook(program, hosts, directory, "-e", "quorate_settle_s=0").changed_hosts == ALL
+    assert present() == {"own.extra"}

@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 import trustme
 
+from tests.lab.installation.containers.coordinator import assert_requires_the_certificate
 from tests.lab.installation.containers.host import DockerHost, docker_host, retry_until_output
 from tests.lab.installation.containers.rollout import make_rollout_images
 from tests.lab.installation.containers.shop_stack import stack_script
@@ -137,7 +138,8 @@ def test_database_is_adopted_fails_over_and_goes_back_with_every_row(stack: Stac
     recorded_s = stack.recorded_s(until_now)
     option = "" if coordinator == "consul" else f" --coordinator {coordinator}"
     stack.shell(manual_script("Add failover", "compose.md").replace("--apply", f"--apply{option}"))
-    assert stack.shell(f"docker compose ps -q quorate-{coordinator}1")
+    server = stack.shell(f"docker compose ps -q quorate-{coordinator}1")
+    assert_requires_the_certificate(stack.docker, coordinator, server, f"{stack.directory}/quorate/secrets/coordinator-client.pem")
     assert_no_row_is_lost()
     assert stack.shell("docker compose ps -q backend") == backend
     assert stack.recorded_s(until_now) == pytest.approx(recorded_s, abs=1)

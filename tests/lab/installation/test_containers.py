@@ -11,6 +11,7 @@ from functools import partial
 import pytest
 from pytest_docker.plugin import get_docker_services
 
+from tests.lab.installation.containers.coordinator import assert_requires_the_certificate
 from tests.lab.installation.containers.host import DockerHost, docker_host, retry_until_output
 from tests.lab.installation.containers.rollout import make_rollout_images
 from tests.lab.installation.debian.manual import manual_script
@@ -75,6 +76,10 @@ def test_compose_stack_fails_over_without_losing_a_write(docker: DockerHost, com
     processes = docker.shell("docker top quorate-pg1-1 -ww -o pid,uid,args | grep python3")
     owners = [line.split()[1] for line in processes.splitlines()]
     assert owners == ["999"] * 4, f"expected the agent, the watchdog, the check worker and its supervisor:\n{processes}"
+    secrets = docker.shell("docker volume inspect -f '{{.Mountpoint}}' quorate_secrets")
+    assert_requires_the_certificate(docker, "consul", "quorate-consul1-1", f"{secrets}/coordinator-client.pem")
+    readable = "docker compose exec -T consul1 find /etc/consul.d -type f -readable ! -name '.*' -printf '%f\\n' | sort"
+    assert docker.shell(readable).split() == ["alerts.token", "consul-gossip.hcl", "coordinator-ca.pem", "coordinator-server.pem"]
     docker.shell(manual_script("Fail over the example", "compose.md"))
     compose.write(not_on=first)
     compose.wait_until_healthy("quorate-pg1-1")

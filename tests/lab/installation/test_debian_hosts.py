@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.lab.installation.debian.group import HEALTHY, POSTMASTER, THREE_HOSTS, history, leader, three_hosts
+from tests.lab.installation.debian.group import HEALTHY, POSTMASTER, RUN, THREE_HOSTS, history, leader, three_hosts
 from tests.lab.installation.debian.hosts import DebianHosts, debian_hosts
 from tests.lab.installation.debian.load import WriteLoad, write_load
 from tests.lab.installation.debian.manual import manual_script
@@ -29,9 +29,10 @@ def debian_tree(request: pytest.FixtureRequest) -> Path:
 @pytest.mark.usefixtures("namespaces")
 def test_three_hosts_are_installed_with_etcd_and_a_least_privileged_user(package: Path) -> None:
     with three_hosts(package, require_part("Debian 12"), "etcd") as hosts:
-        hosts.run_on("pg1", "sh /etc/quorate/etcd-user.sh && etcdctl user add root:secret && etcdctl auth enable")
-        hosts.run_on("pg1", "ETCDCTL_USER=root:secret sh /etc/quorate/etcd-user.sh")
-        hosts.run_on("pg1", '! etcdctl --user "quorate:$(cat /etc/quorate/etcd.password)" put other/key 1')
+        hosts.run_on("pg1", f"{RUN} sh -ec 'sh /etc/quorate/etcd-user.sh; etcdctl user add root:secret; etcdctl auth enable'")
+        hosts.run_on("pg1", f"ETCDCTL_USER=root:secret {RUN} sh /etc/quorate/etcd-user.sh")
+        put = f'{RUN} etcdctl --user "quorate:$(cat /etc/quorate/etcd.password)" put'
+        hosts.run_on("pg1", f"{put} $(cat /etc/quorate/coordinator.prefix)/key 1 && ! {put} quorate/other/key 1")
         findings = json.loads(hosts.run_on("pg1", "quorate doctor --output json 2> /dev/null || true"))["findings"]
         assert [finding["name"] for finding in findings if finding["name"].startswith("etcd")] == []
         hosts.sql("pg2", "CREATE TABLE orders AS SELECT 42")

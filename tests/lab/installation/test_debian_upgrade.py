@@ -41,7 +41,7 @@ def upgrade(load: WriteLoad, name: str) -> None:
     with load.during(f"upgrade of {name}"):
         hosts.shell(manual_script("Upgrade Debian 12 to 13", PAGE).replace("edge1", name), timeout_s=900)
         hosts.reboot(name)
-        hosts.retry_on(name, "systemctl is-active quorate-agent && etcdctl endpoint health")
+        hosts.retry_on(name, "systemctl is-active quorate-agent && quorate coordinator run etcdctl endpoint health")
     assert hosts.run_on(name, '. /etc/os-release; echo "$VERSION_ID"; ls /etc/postgresql').split() == ["13", "15"]
 
 

@@ -14,14 +14,15 @@ from tests.plugins.left_out import require_part
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(1200), pytest.mark.usefixtures("namespaces")]
 PAGE = "maintenance.md"
-STORED_GROUPS = "ls /var/lib/quorate/pg2/groups | cut -d. -f1 | sort -u; consul kv get -keys quorate/ | grep -v /_ || true"
+STORED_GROUPS = """ls /var/lib/quorate/pg2/groups | cut -d. -f1 | sort -u
+quorate coordinator run consul kv get -keys "$(cat /etc/quorate/coordinator.prefix)/" | cut -d / -f 3- | grep -v ^_ || true"""
 
 
 def test_group_is_renamed_and_then_removed(package: Path, tmp_path: Path) -> None:
     with three_hosts(package, require_part("Debian 12")) as hosts, write_load(hosts, tmp_path) as load:
         postmaster = hosts.run_on("pg2", POSTMASTER)
         load.run_procedure("Rename a group", PAGE, group="orders")
-        assert hosts.run_on("pg2", STORED_GROUPS).split() == ["orders", "quorate/orders/"]
+        assert hosts.run_on("pg2", STORED_GROUPS).split() == ["orders", "orders/"]
 
         with load.during("Remove a group", MAX_PAUSE_S):
             hosts.shell(manual_script("Remove a group", PAGE).replace("pg-main", "orders"))

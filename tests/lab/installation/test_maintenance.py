@@ -12,7 +12,7 @@ import pytest
 import trustme
 
 from tests.lab.installation.debian import peer_request, tls
-from tests.lab.installation.debian.group import HEALTHY, THREE_HOSTS, findings, install_etcd, leader, status, three_hosts
+from tests.lab.installation.debian.group import HEALTHY, RUN, THREE_HOSTS, findings, install_etcd, leader, status, three_hosts
 from tests.lab.installation.debian.hosts import DebianHosts
 from tests.lab.installation.debian.load import WriteLoad, redis_load, write_load
 from tests.lab.installation.debian.manual import manual_script
@@ -23,12 +23,11 @@ from tests.polling import eventually
 
 PAGE = "maintenance.md"
 API = 8480
-CONSUL = 8501
 ETCD = 2379
 ETCD_PEERS = 2380
 POSTGRES = 5432
 REDIS = 6379
-SERVERS = {"consul": "consul operator raft list-peers", "etcd": "etcdctl member list"}
+SERVERS = {"consul": f"{RUN} consul operator raft list-peers", "etcd": f"{RUN} etcdctl member list"}
 SLOW_COPY = """cd /usr/lib/postgresql/15/bin; mv pg_basebackup real
 printf '#!/bin/sh\\nexec %s/real --max-rate=200k "$@"\\n' "$PWD" > pg_basebackup; chmod +x pg_basebackup"""
 """The copy takes two minutes, as that of a larger database would."""
@@ -92,10 +91,6 @@ def test_members_and_secrets_change_without_a_page(coordinator: str, package: Pa
             hosts.shell(manual_script("Change a host's address", PAGE).replace("pg2", "pg3"))
         assert server_addresses(hosts, coordinator) == ["192.0.2.13", "192.0.2.14", "192.0.2.21"]
 
-        if coordinator == "consul":
-            with load.procedure("Turn on Consul's ACLs"):
-                hosts.shell(manual_script("Turn on Consul's ACLs", PAGE).replace("pg2", "pg3"))
-            assert {hosts.try_shell(f"ssh {name} consul kv put quorate/other 1").returncode for name in hosts.running()} == {1}
         assert pager.pages() == []
         lose_primary(load, "pg3", "pg1")
 
@@ -115,7 +110,6 @@ def test_certificates_and_the_peer_key_are_replaced_for_postgres_and_consul(pack
     ca = first_ca(tmp_path, THREE_HOSTS)
     with tls.postgres_on_consul(package, require_part("Debian 12"), tmp_path) as hosts, write_load(hosts, tmp_path) as load:
         renew_and_replace_ca(load, "pg-main", ca, tmp_path, {"pg1": (API, POSTGRES), "pg2": (API, POSTGRES), "edge1": (API,)})
-        renew_and_replace_consuls_ca(load, tmp_path)
         rotate_peer_key(load, tmp_path)
         primary = leader(hosts, "edge1")
         with load.procedure("switchover with the new certificates"):
@@ -175,30 +169,6 @@ def renew_and_replace_ca(load: WriteLoad, group: str, old: trustme.CA, directory
         hosts.shell(install_ca, directory)
         assert served(application) == {name: {serials[name]} for name in ports}
         assert served(former_application) == {name: {None} for name in ports}
-
-
-def renew_and_replace_consuls_ca(load: WriteLoad, directory: Path) -> None:
-    hosts = load.hosts
-    old_ca = directory / "consul-old.pem"
-    new_ca = directory / "consul-new.pem"
-    read_ca = "cat /etc/quorate/consul-agent-ca.pem"
-
-    def served(ca: Path) -> set[int | None]:
-        return {tls.served_serial(hosts, name, CONSUL, ca) for name in THREE_HOSTS}
-
-    def issued() -> set[int]:
-        return {int(hosts.run_on("pg1", "openssl x509 -noout -serial -in ~/consul/dc1-server-consul-0.pem").removeprefix("serial="), 16)}
-
-    old_ca.write_text(hosts.run_on("pg1", read_ca))
-    before = served(old_ca)
-    load.run_procedure("Renew Consul's certificate")
-    assert before != served(old_ca) == issued()
-    load.run_procedure("Replace Consul's CA")
-    new_ca.write_text(hosts.run_on("pg1", "cat ~/consul/consul-agent-ca.pem") + "\n")
-    assert (served(old_ca), served(new_ca)) == ({None}, issued())
-    assert {hosts.run_on(name, read_ca) for name in THREE_HOSTS} == {new_ca.read_text().strip()}
-    hosts.run_on("edge1", "systemctl restart consul")  # its connections to the other servers were older than the certificates
-    hosts.retry_on("edge1", "consul kv get -token-file /etc/quorate/consul.token -keys quorate/pg-main/")
 
 
 def rotate_peer_key(load: WriteLoad, directory: Path) -> None:

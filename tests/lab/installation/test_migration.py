@@ -98,15 +98,14 @@ def test_running_applications_move_from_sentinel_unchanged_and_follow_every_fail
 
 
 @pytest.mark.parametrize("hosts", ["postgres"], indirect=True)
-def test_scripts_for_consul_acls_proxies_and_removal_work(hosts: DebianHosts, tmp_path: Path) -> None:
+def test_scripts_for_proxies_and_removal_work(hosts: DebianHosts) -> None:
     init = "ssh pg1 quorate init --yes --apply --member pg2=192.0.2.12 --witness edge1=192.0.2.13 --answers /tmp/answers.yaml"
-    hosts.shell(f"{init} --consul-config /etc/quorate/consul.hcl --consul-policy /etc/quorate/policy.hcl")
+    hosts.shell(f"{init} --consul-config /etc/quorate/consul.hcl")
     hosts.shell("ssh pg1 tar -C /etc -c quorate postgresql/15/main/pg_hba.conf | ssh pg2 tar -C /etc -x")
     hosts.shell("ssh pg1 tar -C /etc -c quorate | ssh edge1 tar -C /etc -x")
-    hosts.shell(manual_script("Consul with access control and TLS", "security.md"), tmp_path)
-    assert "Permission denied" in hosts.shell("! ssh pg1 consul kv put quorate/stranger 1")
     hosts.shell(manual_script("Example proxies", "proxies.md"))
     for name in hosts.hosts:
+        hosts.shell(f"ssh {name} 'cp /etc/quorate/consul.hcl /etc/consul.d; systemctl enable --now --no-block consul'")
         hosts.shell(f"ssh {name} systemctl enable --now quorate-watchdog quorate-agent")
     for leader in ("pg1", "pg2"):
         hosts.retry_on(leader, f"quorate status --check > /tmp/said && grep 'primary: {leader}' /tmp/said")

@@ -67,7 +67,8 @@ def move_data(hosts: DebianHosts, name: str, coordinator: str) -> None:
 def use_host_names(hosts: DebianHosts, name: str) -> None:
     """Name the agents' APIs and the coordinator by DNS. The addresses of the nodes stay, because the zone has no reverse records."""
     edits = " ".join(f"-e '/api:\\|url:/s/192.0.2.{number}:/{node}.example.test:/g'" for node, number in THREE_HOSTS.items())
-    edits += " -e 's|//127.0.0.1:8500|//local.example.test:8500|'"
+    edits += " -e 's|//127.0.0.1:8501|//local.example.test:8501|'"
+    edits += r" -e '/^  etcd: *#/a\    tls_server_name: localhost'"
     hosts.run_on(name, f"sed -i {edits} /etc/quorate/quorate.yaml && grep -q example.test: /etc/quorate/quorate.yaml")
     hosts.run_on(name, "echo 127.0.0.1 localhost > /etc/hosts; echo nameserver 192.0.2.53 > /etc/resolv.conf")
 

@@ -84,12 +84,22 @@ def form_swarm(hosts: dict[str, DockerHost], archive: Path) -> None:
         other.shell(f"docker swarm join --token {first.shell('docker swarm join-token -q manager')} {first.host.address}:2377")
 
 
+def has_ipsec(docker: DockerHost) -> bool:
+    """Return whether the kernel has what Docker encrypts an overlay network with."""
+    state = "src 192.0.2.201 dst 192.0.2.202 proto esp spi 1"
+    add = f"ip xfrm state add {state} aead 'rfc4106(gcm(aes))' 0x{'00' * 20} 64"
+    return docker.try_shell(f"{add} && ip xfrm state delete {state}").returncode == 0
+
+
 @pytest.fixture
 def swarm() -> Iterator[Swarm]:
     with high_cpu_share(), Network() as network, ExitStack() as engines:
         hosts = {name: engines.enter_context(docker_engine(network, name, number)) for number, name in enumerate(NAMES, 11)}
         form_swarm(hosts, network.directory / "images.tar")
         swarm = Swarm(network, hosts, shutil.copytree(ROOT / "config/examples/swarm-failover", network.directory / "stack"))
+        if not has_ipsec(hosts[NAMES[0]]):
+            stack = swarm.directory / "stack.yaml"
+            stack.write_text(stack.read_text().replace('{encrypted: "true"}', "{}"))
         script = manual_script("Failover on three hosts", "compose.md")
         swarm.on_any(f"cd {swarm.directory}; {VARIABLES} HOSTS='{' '.join(NAMES)}'\n{script}")
         swarm.primary()

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import http.client
 import json
+import os
 import shutil
+import sys
 from contextlib import closing, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -70,15 +72,15 @@ def install(cluster: Cluster, *resources: str) -> Path:
     """Create the Secret, and apply a copy of the manifests with these resources in its kustomization. Return that copy."""
     secrets = cluster.directory / "secrets"
     secrets.mkdir()
-    run("bash", "config/container/quorate-container", "secrets", secrets)
+    run("env", f"PATH={Path(sys.executable).parent}:{os.environ['PATH']}", "bash", "config/container/quorate-container", "secrets", secrets)
     cluster.kubectl(f"create secret generic quorate --from-file={secrets}")
     cluster.kubectl("label namespace default pod-security.kubernetes.io/enforce=restricted")
     copy = shutil.copytree(MANIFESTS, cluster.directory / "manifests")
     kustomization = yaml.safe_load((copy / "kustomization.yaml").read_text())
     (copy / "kustomization.yaml").write_text(yaml.safe_dump(kustomization | {"resources": list(resources)}))
     if "etcd.yaml" in resources:
-        lines = (copy / "postgres.yaml").read_text().splitlines(keepends=True)
-        (copy / "postgres.yaml").write_text("".join(line.replace("#etcd:", "etcd:") for line in lines if " consul: " not in line))
+        lines = (copy / "postgres.yaml").read_text().replace(" consul: ", " etcd: ").splitlines(keepends=True)
+        (copy / "postgres.yaml").write_text("".join(line.replace("#url:", "url:") for line in lines if "consul-0" not in line))
     cluster.kubectl(f"apply -k {copy}")
     return copy
 

@@ -7,9 +7,11 @@ import json
 import os
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
+from pathlib import Path
 
 import pytest
 
+from agent.toolkit.security.tls import Tls
 from tests.lab.kubernetes.cluster import running_cluster
 from tests.lab.kubernetes.group import Group, install, wait_until_whole
 from tests.lab.kubernetes.writer import writing
@@ -45,9 +47,10 @@ def identities(group: Group, app: str) -> set[str]:
     return {pod["metadata"]["uid"] for pod in group.cluster.pods(app).values()}
 
 
-def leads(coordinator: str, address: str) -> bool:
-    port, method, path = (8500, "GET", "/v1/status/leader") if coordinator == "consul" else (2379, "POST", "/v3/maintenance/status")
-    with closing(http.client.HTTPConnection(address, port, timeout=WAIT_LIMIT_S)) as connection:
+def leads(coordinator: str, address: str, secrets: Path) -> bool:
+    port, method, path = (8501, "GET", "/v1/status/leader") if coordinator == "consul" else (2379, "POST", "/v3/maintenance/status")
+    context = Tls(secrets / "coordinator-ca.pem", cert=secrets / "coordinator-client.pem", verify_name=False).load()
+    with closing(http.client.HTTPSConnection(address, port, timeout=WAIT_LIMIT_S, context=context)) as connection:
         connection.request(method, path, "{}")
         reply = json.load(connection.getresponse())
     return reply == f"{address}:8300" if coordinator == "consul" else reply.get("leader") == reply["header"]["member_id"]
@@ -56,7 +59,13 @@ def leads(coordinator: str, address: str) -> bool:
 def move_primary_beside_leader_of(coordinator: str, group: Group) -> None:
     cluster = group.cluster
     wait_until_whole(group)
-    (server,) = eventually(lambda: [name for name, pod in cluster.pods(coordinator).items() if leads(coordinator, pod["status"]["podIP"])])
+    (server,) = eventually(
+        lambda: [
+            name
+            for name, pod in cluster.pods(coordinator).items()
+            if leads(coordinator, pod["status"]["podIP"], group.cluster.directory / "secrets")
+        ]
+    )
     (member,) = (name for name in cluster.pods("pg") if cluster.node_of(name) is cluster.node_of(server))
     if member != group.leader():
         cluster.kubectl(f"exec {member} -c quorate -- quorate switchover pg-main --to {member} --yes")

@@ -78,7 +78,7 @@ class Stack:
 
     def consul_term(self, node: str) -> int:
         """Return Raft's term, which each round of an election increases."""
-        return int(self.hosts.run_on(node, "consul info | grep -w term").rpartition("=")[2])
+        return int(self.hosts.run_on(node, "quorate coordinator run consul info | grep -w term").rpartition("=")[2])
 
     def leaders(self, node: str) -> dict[str, str | None]:
         """Return the leader of each group according to `node`."""

@@ -29,14 +29,6 @@ postgres() {
     echo "host all shop 192.0.2.0/24 scram-sha-256" >> $settings/pg_hba.conf
     echo '"shop" "secret"' > /etc/pgbouncer/userlist.txt
     cp /usr/share/doc/quorate/config/examples/proxies/answers.yaml .
-    cat >> answers.yaml <<END
-coordination:
-  consul:
-    url: [https://192.0.2.11:8501, https://192.0.2.12:8501, https://192.0.2.13:8501]
-    token_file: /etc/quorate/consul.token
-    ca_file: /etc/quorate/consul-agent-ca.pem
-    tls_server_name: server.dc1.consul
-END
     echo manual > $settings/start.conf
     [ "$name" = pg1 ] || { pg_ctlcluster 15 main stop; rm -r $data; return; }
     pg_ctlcluster 15 main restart

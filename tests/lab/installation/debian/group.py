@@ -16,6 +16,7 @@ from tests.plugins.left_out import require_part
 GROUP = "pg-main"
 THREE_HOSTS = {"pg1": 11, "pg2": 12, "edge1": 13}
 HEALTHY = "quorate status --check"
+RUN = "quorate coordinator run"
 POSTMASTER = "head -n 3 /var/lib/postgresql/*/main/postmaster.pid"
 
 

@@ -57,12 +57,10 @@ def served_serial(hosts: DebianHosts, name: str, port: int, ca: Path, identity: 
 
 @contextmanager
 def postgres_on_consul(package: Path, tree: Path, directory: Path) -> Iterator[DebianHosts]:
-    """Install "Three hosts" with the certificates in `directory`, and Consul with access control and TLS. pg1 is the primary."""
+    """Install "Three hosts" with the certificates in `directory`. pg1 is the primary."""
     until_start = manual_script("Three hosts").rpartition("for host in")[0]
-    coordination = yaml.safe_load(manual_script("Consul with access control and TLS", "security.md", "yaml"))
 
     def add_tls(document: dict[str, Any]) -> None:
-        document |= coordination
         document["groups"]["pg-main"]["postgres"]["tls"] = FILES
 
     with debian_hosts(THREE_HOSTS, tree) as hosts:
@@ -70,8 +68,9 @@ def postgres_on_consul(package: Path, tree: Path, directory: Path) -> Iterator[D
         hosts.run_on("edge1", "pg_dropcluster --stop 15 main")
         for name in ("pg1", "pg2"):
             _append(hosts, name, "/etc/postgresql/15/main/conf.d/tls.conf", *(f"ssl_{key}_file = '{file}'" for key, file in FILES.items()))
-        hosts.shell(until_start.replace("--consul-config", "--consul-policy /etc/quorate/policy.hcl --consul-config"), package.parent)
-        hosts.shell(manual_script("Consul with access control and TLS", "security.md"))
+        hosts.shell(until_start, package.parent)
+        for name in THREE_HOSTS:
+            hosts.run_on(name, "cp /etc/quorate/consul.hcl /etc/consul.d; systemctl enable --now --no-block consul")
         _start_agents(hosts, add_tls)
         yield hosts
 
@@ -85,7 +84,7 @@ def redis_on_etcd(package: Path, tree: Path, directory: Path) -> Iterator[Debian
 
     def add_tls(document: dict[str, Any]) -> None:
         etcd = document["coordination"]["etcd"]
-        etcd |= FILES | {"url": [url.replace("http:", "https:") for url in etcd["url"]]}
+        etcd |= FILES
         document["groups"]["redis-main"]["redis"]["tls"] = FILES
 
     with debian_hosts(REDIS_HOSTS, tree) as hosts:
@@ -97,7 +96,7 @@ def redis_on_etcd(package: Path, tree: Path, directory: Path) -> Iterator[Debian
         hosts.shell(until_start.replace("init --yes", "init --yes --etcd-config /etc/quorate/etcd"))
         for name in REDIS_HOSTS:
             _append(hosts, name, "/etc/redis/redis.conf", *redis_settings, f"tls-key-file {KEY}")
-            hosts.run_on(name, f"sed s/http:/https:/g /etc/quorate/etcd/{name}.env > /etc/default/etcd")
+            hosts.run_on(name, f"grep -v coordinator- /etc/quorate/etcd/{name}.env > /etc/default/etcd")
             _append(hosts, name, "/etc/default/etcd", *(f"ETCD_{side}{line}" for side in ("", "PEER_") for line in etcd_settings))
             hosts.run_on(name, "systemctl restart --no-block etcd")
         for name in REDIS_HOSTS:

@@ -27,9 +27,11 @@ ROOT = Path(__file__).parents[4]
 PAGES = ("README.md", "alerts/README.md", "tests/simulation/README.md", *sorted(f"docs/{page.name}" for page in ROOT.glob("docs/*.md")))
 PROMPT_LINE = re.compile(r"^ *\$ (.+)$", re.MULTILINE)
 INLINE_COMMAND = re.compile(r"`(quorate [a-z-]+[^`]*)`|^ {4}(quorate simulate .*)$", re.MULTILINE)
-COMMAND_GROUPS = {"backup", "job", "config", "notify", "remediation"}
+COMMAND_GROUPS = {"backup", "job", "config", "coordinator", "notify", "remediation"}
 """Commands that have subcommands."""
-HELP_ONLY_COMMANDS = {"job", "agent", "watchdog", "demo", "simulate", "restart", "init", "create", "restore", "drill", "rollout", "traffic"}
+HELP_ONLY_COMMANDS = {
+    *("job", "agent", "watchdog", "demo", "simulate", "restart", "init", "create", "coordinator", "restore", "drill", "rollout", "traffic"),
+}
 """Daemons, slow commands and commands that write, as well as any with --site. Only their options are checked; other tests run them."""
 SUBSTITUTIONS: Mapping[str, str] = {
     **dict.fromkeys(("GROUP", "main", "cache", "redis-cache"), "pg-main"),

@@ -1,12 +1,14 @@
 import json
 import re
+from functools import partial
 
 import pytest
 
-from agent.setup.consul_server import consul_configuration
+from agent.setup import consul_server
 from agent.toolkit.errors import UsageError
 
 HOSTS = {f"pg{number}": f"192.0.2.{number}" for number in range(1, 9)}
+consul_configuration = partial(consul_server.consul_configuration, has_tls=True)
 
 
 def first_hosts(count: int) -> dict[str, str]:

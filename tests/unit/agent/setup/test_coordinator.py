@@ -13,6 +13,7 @@ from tests.unit.agent.setup.test_patroni import patroni_file
 
 THREE = "--member pg2=192.0.2.12 --witness w=192.0.2.13"
 PATRONIS_ETCD = "etcd3: {hosts: 'a,b', username: patroni, password: hunter2}"
+ACCESS_KEYS = ("prefix", "ca", "cert", "tls_server_name")
 CONSUL = {"consul": {"url": "http://127.0.0.1:8500"}}
 
 
@@ -28,7 +29,9 @@ def init(options: str, section: str = "{}") -> int:
 
 
 def coordination() -> Any:
-    return yaml.safe_load(Path("out/quorate.yaml").read_text(encoding="utf-8"))["coordination"]
+    """Return the coordinator and its URLs. test_coordinator_access.py tests the other keys."""
+    section = yaml.safe_load(Path("out/quorate.yaml").read_text(encoding="utf-8"))["coordination"]
+    return {kind: {key: value for key, value in keys.items() if key not in ACCESS_KEYS} for kind, keys in section.items()}
 
 
 @pytest.mark.parametrize(
@@ -48,7 +51,8 @@ def test_consul_is_the_default(options: str, expected: object) -> None:
 )
 def test_asking_for_consul_drops_the_imported_etcd_and_its_password(options: str) -> None:
     Path("answers.yaml").write_text(yaml.safe_dump({"coordination": CONSUL}), encoding="utf-8")
-    assert (init(options, PATRONIS_ETCD), coordination(), Path("out/etcd.password").exists()) == (0, CONSUL, False)
+    expected = {"consul": {"url": "https://127.0.0.1:8501"}} if "--consul-config" in options else CONSUL
+    assert (init(options, PATRONIS_ETCD), coordination(), Path("out/etcd.password").exists()) == (0, expected, False)
 
 
 def test_consuls_environment_variable_does_not_replace_etcd(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -74,7 +78,7 @@ def test_second_run_keeps_the_coordinator(kind: str, section: str) -> None:
 def test_agents_list_every_etcd_server(options: str, servers: list[str], hosts: list[str]) -> None:
     assert init(f"{options} --etcd-config etcd") == 0
     assert sorted(file.stem for file in Path("etcd").iterdir()) == servers
-    assert coordination() == {"etcd": {"url": [f"http://{host}:2379" for host in hosts]}}
+    assert coordination() == {"etcd": {"url": [f"https://{host}:2379" for host in hosts]}}
 
 
 @pytest.mark.parametrize(

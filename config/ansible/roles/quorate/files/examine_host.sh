@@ -22,10 +22,19 @@ is_empty() {
     done
 }
 
+# An interrupted run may have left a server that requires the installation's certificate.
+use_certificate() {
+    grep -qs coordinator-server.pem "$1" || return 0
+    ca=/etc/quorate/coordinator-ca.pem cert=/etc/quorate/coordinator-client.pem
+    export ETCDCTL_ENDPOINTS=https://127.0.0.1:2379 ETCDCTL_CACERT=$ca ETCDCTL_CERT=$cert ETCDCTL_KEY=$cert
+    export CONSUL_HTTP_ADDR=https://127.0.0.1:8501 CONSUL_CACERT=$ca CONSUL_CLIENT_CERT=$cert CONSUL_CLIENT_KEY=$cert
+}
+
 examine_consul() {
     command -v consul > /dev/null || refuse "Consul is not installed."
     if is_generated /etc/consul.d/consul.hcl; then  # by an interrupted run
-        others=$(find /etc/consul.d -name '*.json' -o -name '*.hcl' ! -name consul.hcl)
+        use_certificate /etc/consul.d/consul.hcl
+        others=$(find /etc/consul.d -name '*.json' -o -name '*.hcl' ! -name consul.hcl ! -name consul-gossip.hcl)
         [ -z "$others$(timeout 10 consul kv get -keys 2> /dev/null)$(timeout 10 consul catalog services 2> /dev/null | grep -vx consul)" ]
     else
         ! has_settings /etc/consul.d/*.hcl /etc/consul.d/*.json && ! systemctl -q is-active consul && [ ! -e /opt/consul/raft ]
@@ -35,6 +44,7 @@ examine_consul() {
 examine_etcd() {
     command -v etcd > /dev/null && command -v etcdctl > /dev/null || refuse "Install the packages etcd-server and etcd-client."
     is_generated /etc/default/etcd || ! has_settings /etc/default/etcd || return 1
+    use_certificate /etc/default/etcd
     if keys=$(timeout 10 etcdctl get '' --from-key --keys-only --limit 1 2> /dev/null); then
         [ -z "$keys" ]
     elif is_generated /etc/default/etcd; then  # it may be waiting for the other servers

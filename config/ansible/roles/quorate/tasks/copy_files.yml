@@ -17,3 +17,11 @@
   ansible.builtin.fail:
     msg: "{{ quorate_files_copy.msg }}"
   when: quorate_files_copy is failed
+
+- name: Delete the files that the control node no longer has
+  ansible.builtin.file:
+    path: "{{ quorate_destination | default('/etc/quorate') }}/{{ item }}"
+    state: absent
+  loop: "{{ quorate_recorded_files | difference(quorate_present_files) | sort }}"
+  register: quorate_files_deletion
+  diff: false

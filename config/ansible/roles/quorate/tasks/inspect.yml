@@ -42,6 +42,24 @@
       {{ [] if not quorate_is_running else quorate_interrupted.stdout | from_json if quorate_interrupted.rc == 0 else quorate_groups }}
     quorate_led_before: "{{ quorate_led_groups if quorate_is_running else [] }}"
 
+- name: List the files on the control node
+  ansible.builtin.command:
+    argv: [find, -L, ., -type, f, -printf, '%P\n']
+    chdir: "{{ quorate_files }}"
+  register: quorate_listing
+  delegate_to: localhost
+  become: false
+  changed_when: false
+  check_mode: false
+
+- name: Read which files it had in earlier runs
+  ansible.builtin.command:
+    argv: [cat, "{{ quorate_record }}"]
+  register: quorate_record_read
+  failed_when: false
+  changed_when: false
+  check_mode: false
+
 - name: Compare the package with the one that the role has last installed
   ansible.builtin.copy:
     src: "{{ quorate_package }}"

@@ -16,6 +16,13 @@
     - name: Validate the package and the files
       ansible.builtin.import_tasks: validate.yml
 
+    # The run may stop after it has installed a new file, and before it has deleted an old one.
+    - name: Record the files that the hosts may get
+      ansible.builtin.import_tasks: record_files.yml
+      vars:
+        quorate_names: "{{ quorate_recorded_files | union(quorate_present_files) | sort }}"
+      when: not ansible_check_mode
+
     # A new group needs all its members to start, so these hosts do not take turns.
     - name: Install where no agent is running
       ansible.builtin.include_tasks: start.yml
@@ -31,6 +38,12 @@
       ansible.builtin.include_tasks: reload.yml
       loop: "{{ quorate_turns | selectattr('needs_files') | map(attribute='host') | list }}"
       loop_control: {loop_var: quorate_turn}
+
+    - name: Record the files that the hosts have
+      ansible.builtin.import_tasks: record_files.yml
+      vars:
+        quorate_names: "{{ quorate_present_files }}"
+      when: not ansible_check_mode
 
     - name: Enable the units
       ansible.builtin.systemd:

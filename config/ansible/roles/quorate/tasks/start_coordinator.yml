@@ -6,9 +6,28 @@
   register: quorate_server_file
   failed_when: false  # etcd runs on an odd number of hosts
 
+- name: Read the coordinator's credentials
+  ansible.builtin.shell:
+    cmd: set -euo pipefail; shopt -s nullglob; tar -cz coordinator-c* consul-gossip.* | base64
+    chdir: /etc/quorate
+    executable: /bin/bash
+  register: quorate_credentials
+  when: quorate_new.role == 'primary'
+  changed_when: false
+  no_log: true
+
 - name: Configure and start the server
   when: quorate_server_file.content is defined
   block:
+    - name: Install the CA, from which the server gets its certificate when it starts
+      ansible.builtin.shell:
+        cmd: set -euo pipefail; mkdir -p /etc/quorate; base64 -d | tar -C /etc/quorate -xz
+        stdin: "{{ hostvars[quorate_primary].quorate_credentials.stdout }}"
+        executable: /bin/bash
+      when: quorate_new.role != 'primary'
+      changed_when: true
+      no_log: true
+
     - name: Install the configuration
       ansible.builtin.copy:
         content: "{{ quorate_server_file.content | b64decode }}"
@@ -22,13 +41,12 @@
         enabled: true
         no_block: true
 
-    - name: Wait until the servers have a leader
-      ansible.builtin.command:
-        cmd: "{{ 'consul operator raft list-peers' if quorate_coordinator == 'consul' else quorate_etcd_health }}"
-      vars:
-        quorate_etcd_health: etcdctl --endpoints {{ quorate_address | regex_replace('^(.*:.*)$', '[\\1]') }}:2379 endpoint health
-      register: quorate_server
-      until: quorate_server.rc == 0
-      retries: "{{ (quorate_timeout_s | int / 2) | int }}"
-      delay: 2
-      changed_when: false
+- name: Wait until the servers have a leader
+  ansible.builtin.command:
+    cmd: quorate coordinator run {{ 'consul operator raft list-peers' if quorate_coordinator == 'consul' else 'etcdctl endpoint health' }}
+  register: quorate_server
+  until: quorate_server.rc == 0
+  retries: "{{ (quorate_timeout_s | int / 2) | int }}"
+  delay: 2
+  when: quorate_new.role == 'primary'
+  changed_when: false

@@ -76,7 +76,7 @@
       takes_turns: "{{ quorate_is_running and not ansible_check_mode }}"
       leads: "{{ quorate_led_before | length > 0 }}"
       needs_package: "{{ quorate_needs_package }}"
-      needs_files: "{{ quorate_files_copy is changed or quorate_interrupted.rc == 0 }}"
+      needs_files: "{{ quorate_files_copy is changed or quorate_files_deletion is changed or quorate_interrupted.rc == 0 }}"
 
 - name: Put the leaders last
   ansible.builtin.set_fact:

@@ -2,6 +2,10 @@
 quorate_cache: /var/cache/quorate
 # This directory exists during a host's reload. It is left behind if that is interrupted, and the next run then repeats the reload.
 quorate_previous: "{{ quorate_cache }}/previous"
+# The names that quorate_files had in earlier runs. The role deletes no other file.
+quorate_record: "{{ quorate_cache }}/files.json"
+quorate_recorded_files: "{{ quorate_record_read.stdout | from_json if quorate_record_read.rc == 0 else [] }}"
+quorate_present_files: "{{ quorate_listing.stdout_lines | sort }}"
 quorate_host_names: "{{ [ansible_facts.hostname, ansible_facts.nodename | replace('.', '-')] | map('lower') }}"
 quorate_instance: "{{ '' if quorate_node | lower in quorate_host_names else '@' ~ quorate_node }}"
 quorate_agent: "quorate-agent{{ quorate_instance }}"

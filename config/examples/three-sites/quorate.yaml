@@ -3,7 +3,10 @@
 # region has a majority. If the primary's region is lost, the other one takes over by itself after failover_delay.
 coordination:
   consul:
-    url: [http://127.0.0.1:8500, http://192.0.2.11:8500, http://198.51.100.11:8500, http://203.0.113.11:8500]
+    url: [https://127.0.0.1:8501, https://192.0.2.11:8501, https://198.51.100.11:8501, https://203.0.113.11:8501]
+    ca: /etc/quorate/coordinator-ca.pem         # `quorate init --consul-config` writes these
+    cert: /etc/quorate/coordinator-client.pem
+    tls_server_name: server.dc1.consul
     token_file: /etc/quorate/consul.token
 nodes:
   e1: {site: east, address: 192.0.2.11, api: 192.0.2.11:8480}

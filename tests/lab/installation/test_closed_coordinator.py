@@ -17,6 +17,7 @@ from tests.lab.installation.debian.group import (
     THREE_HOSTS,
     history,
     install_etcd,
+    status,
     three_hosts,
     three_hosts_script,
 )
@@ -47,14 +48,18 @@ def open_findings(hosts: DebianHosts) -> list[str]:
     return [finding["name"] for finding in findings if finding["name"] in ("consul_acls", "etcd_authentication")]
 
 
+def switchover_order(hosts: DebianHosts, coordinator: str, prefix: str) -> str:
+    """Return a command that writes a request for a switchover to pg1 straight into the coordinator."""
+    epoch = status(hosts, "pg1").groups[0].epoch
+    request = {"kind": "switchover", "node": "pg1", "epoch": epoch, "who": "token operator", "why": "", "created_wall_s": 0}
+    return f"{PUT[coordinator]} {prefix}/pg-main/intents/a1 {shlex.quote(json.dumps(request))}"
+
+
 def test_only_the_installation_can_order_a_switchover_also_after_a_new_ca(coordinator: str, package: Path, tmp_path: Path) -> None:
     with three_hosts(package, require_part("Debian 12"), coordinator) as hosts, write_load(hosts, tmp_path) as load:
         assert_admits_no_stranger(hosts, coordinator)
         assert open_findings(hosts) == []
-        epoch = json.loads(hosts.run_on("pg1", "quorate status pg-main --output json"))["epoch"]
-        request = {"kind": "switchover", "node": "pg1", "epoch": epoch, "who": "token operator", "why": "", "created_wall_s": 0}
-        key = hosts.run_on("pg1", "cat /etc/quorate/coordinator.prefix") + "/pg-main/intents/a1"
-        order = f"{PUT[coordinator]} {key} {shlex.quote(json.dumps(request))}"
+        order = switchover_order(hosts, coordinator, hosts.run_on("pg1", "cat /etc/quorate/coordinator.prefix"))
         address = f"{hosts.hosts['pg1'].address}:{8501 if coordinator == 'consul' else 2379}"
         for scheme in ("http", "https"):
             variables = f"CONSUL_HTTP_ADDR={scheme}://{address} ETCDCTL_ENDPOINTS={scheme}://{address}"
@@ -82,10 +87,11 @@ def test_an_open_coordinator_is_closed_without_downtime(coordinator: str, packag
         for name in THREE_HOSTS if coordinator == "etcd" else ():
             install_etcd(hosts, name)
         hosts.shell(re.sub(r" --etcd-policy \S+", "", script), package.parent)
-        hosts.run_on("pg1", f"{PUT[coordinator]} quorate/other/key 1 && ! grep -E 'https|prefix:' /etc/quorate/quorate.yaml")
+        hosts.run_on("pg1", "! grep -E 'https|prefix:' /etc/quorate/quorate.yaml")
         assert len(open_findings(hosts)) == 1
         with write_load(hosts, tmp_path) as load:
             before = history(hosts, "pg1"), hosts.run_on("pg2", POSTMASTER)
+            hosts.run_on("pg1", switchover_order(hosts, coordinator, "quorate/07e0fd3b2b27f130"))  # for an installation below its prefix
             for _ in range(2):  # as after an interruption
                 load.run_procedure("Close an open coordinator")
             assert (history(hosts, "pg1"), hosts.run_on("pg2", POSTMASTER)) == before

@@ -78,7 +78,7 @@ def _keep_connection(kind: str, connection: Keys, earlier: Keys) -> None:
         connection |= {"url": url, **{key: earlier[key] for key in TLS_KEYS if key in earlier}}
 
 
-def _connections(keys: Mapping[str, Tree] | Keys) -> dict[str, Keys]:
+def _connections(keys: Mapping[str, object]) -> dict[str, Keys]:
     section = keys.get("coordination")
     found = section.items() if isinstance(section, dict) else ()
     return {kind: connection if isinstance(connection, dict) else {} for kind, connection in found if kind in KINDS}

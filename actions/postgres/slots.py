@@ -108,6 +108,8 @@ async def copy_slots(instance: PostgresInstance, session: PostgresSession, upstr
     Return the slots whose copy lacks WAL that the original retains. A new copy begins only at the last restartpoint.
     """
     async with upstream_connection(instance, upstream, instance.monitor, SLOT_TIMEOUT_S) as connection:
+        if (await with_deadline(connection, fetch(connection, "SELECT pg_is_in_recovery()"), SLOT_TIMEOUT_S))[0][0]:
+            raise ActionError(f"{upstream.node} is a standby, which may lack some of the slots")
         rows = await with_deadline(connection, fetch(connection, _OUTSIDE_SLOTS_QUERY, (SLOT_PREFIX,)), SLOT_TIMEOUT_S)
     originals: dict[str, int | None] = dict(rows)
     local = await _outside_slots(session)

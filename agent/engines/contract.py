@@ -299,10 +299,10 @@ class HasInventory(Protocol):
 
 @runtime_checkable
 class CopiesSlots(Protocol):
-    """Optional: a standby that keeps copies of the primary's replication slots."""
+    """Optional: a service whose standbys keep copies of the primary's replication slots."""
 
     async def uncopied_slots(self, *, refresh: bool) -> tuple[str, ...] | None:
-        """Return the slots of which it has no usable copy, or None if that is unknown. With `refresh`, copy them first."""
+        """Return the slots of which it has no usable copy, or None if that is unknown. With `refresh`, maintain them first."""
 
 
 RuntimeChanges = Mapping[str, str | None]

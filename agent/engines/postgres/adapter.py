@@ -203,7 +203,7 @@ class PostgresAdapter:
 
     async def uncopied_slots(self, *, refresh: bool) -> tuple[str, ...] | None:
         if refresh:
-            await self._inspection.refresh_slot_copies()
+            await self._inspection.refresh_slots()
         return self._inspection.uncopied_slots
 
     async def restart_primary(self, holding_clients: AbstractAsyncContextManager[None]) -> None:

@@ -82,7 +82,7 @@ class Inspection:
         """When the server was seen to start or to reload its configuration, if the inventory has not been read since."""
         self.inventory: Inventory | None = None
         self.archived_timeline = 0
-        self._copying_slots = asyncio.Lock()
+        self._keeping_slots = asyncio.Lock()
         self.uncopied_slots: tuple[str, ...] | None = None
         """The primary's physical slots of which this standby has no usable copy."""
 
@@ -150,28 +150,25 @@ class Inspection:
 
     async def _keep_slots(self, facts: PostgresFacts) -> list[Finding]:
         """Maintain the slots of a primary, or a standby's copies. The precondition `physical_slots` reports a missing copy."""
-        if facts.in_recovery:
-            await self.refresh_slot_copies()
-            return []
-        self.uncopied_slots = ()
-        async with PostgresSession(self._instance) as session:
+        upstream = self._upstreams.get(self._view.upstream or "") if self._view.receiving else None
+        async with self._keeping_slots, PostgresSession(self._instance) as session:
+            if facts.in_recovery:
+                try:
+                    self.uncopied_slots = None if upstream is None else await copy_slots(self._instance, session, upstream)
+                except (ActionError, OSError, psycopg.Error):
+                    self.uncopied_slots = None
+                return []
+            self.uncopied_slots = ()
             await drop_slots_of_former_members(session, (self._instance.node, *self._upstreams))
             try:
                 await claim_slots(self._instance, session)
-            except (OSError, psycopg.Error) as error:
-                return [_fault("slots_not_kept", f"cannot maintain the physical replication slots: {error_summary(error)}")]
+            except (ActionError, OSError, psycopg.Error) as error:
+                if self._instance.kept_slots:
+                    return [_fault("slots_not_kept", f"cannot create the replication slots in keep_slots: {error_summary(error)}")]
         return []
 
-    async def refresh_slot_copies(self) -> None:
-        """Copy the upstream's slots now. Without one, or after a failure, `uncopied_slots` is unknown."""
-        async with self._copying_slots:
-            upstream = self._upstreams.get(self._view.upstream or "")
-            uncopied = None
-            if upstream is not None and self._view.receiving:
-                with contextlib.suppress(ActionError, OSError, psycopg.Error):
-                    async with PostgresSession(self._instance) as session:
-                        uncopied = await copy_slots(self._instance, session, upstream)
-            self.uncopied_slots = uncopied
+    async def refresh_slots(self) -> None:
+        await self._examine("kept_slots")
 
     async def _check_maintenance(self, facts: PostgresFacts) -> list[Finding]:
         settings_warning = await self._settings.warning()

@@ -73,7 +73,7 @@ async def physical_slots(context: Context) -> AsyncIterator[Observation]:
     """Each standby has a [copy](postgres.md#replication-slots) of each physical slot of the primary, with the same WAL."""
     view = context.view
     service = _service(context)
-    if view is None or not context.is_standby or not isinstance(service, CopiesSlots):
+    if view is None or not context.is_server_running or not isinstance(service, CopiesSlots):
         return
     uncopied = await service.uncopied_slots(refresh=bool(planned_change(view)))
     leader = None if view.lease.record is None else view.members.get(view.lease.record.holder)

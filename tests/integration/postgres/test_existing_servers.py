@@ -11,6 +11,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
+from actions.base import ActionError
 from actions.postgres.instance import parse_lsn, slot_name, stream_name
 from actions.postgres.lifecycle import EXIT_GRACE_S, Start, Stop
 from actions.postgres.promotion import Promote
@@ -187,6 +188,15 @@ async def test_copy_that_begins_after_the_consumers_position_is_reported_until_t
     a.server.psql("SELECT pg_replication_slot_advance('barman', pg_current_wal_lsn())")
     assert await copy_slots(b.instance, b.session, a.upstream) == ()
     await b.session.disconnect()
+
+
+async def test_copies_are_not_compared_with_a_standby_from_which_a_member_streams_before_a_promotion(pair: Pair) -> None:
+    await claim_slots(pair.a.with_settings(kept_slots=("barman",)).instance, pair.a.session)
+    await claim_slots(pair.a.instance, pair.a.session)
+    with pytest.raises(ActionError, match="is a standby"):
+        await copy_slots(pair.a.instance, pair.a.session, pair.b.upstream)
+    assert "barman=" in pair.a.server.psql(SLOT_POSITIONS)
+    await pair.a.session.disconnect()
 
 
 async def test_unused_slot_retains_no_more_wal_than_the_disk_has_free(pair: Pair) -> None:

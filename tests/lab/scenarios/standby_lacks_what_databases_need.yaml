@@ -35,7 +35,7 @@ steps:
       refused quorate switchover main --yes
       failures() { status "';'.join(sorted(f['severity'] + ' ' + f['node'] + ' ' + f['subject'] for f in findings if f['state'] == 'failed'))"; }
       on_h2="critical h2 9.99;critical h2 database german;critical h2 library pg_trgm"
-      eventually prints "$on_h2;warning h1 library absent;warning h2 library absent" failures
+      eventually prints "critical  ;$on_h2;warning h1 library absent;warning h2 library absent" failures  # the first: no candidate
       quorate status main
   - wait: 0s
     host: h2

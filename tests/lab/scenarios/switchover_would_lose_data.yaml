@@ -9,7 +9,7 @@ steps:
   - at: 0s
     host: h1
     shell: |
-      refuses() { quorate "${@:2}" --yes > $LAB/said 2>&1 < /dev/null && return 1; tr '\n' ' ' < $LAB/said | grep "add {name: $1} to"; }
+      refuses() { quorate "$${@:2}" --yes > $LAB/said 2>&1 < /dev/null && return 1; tr '\n' ' ' < $LAB/said | grep "add {name: $1} to"; }
       sql "SELECT pg_create_logical_replication_slot('cdc', 'pgoutput')"
       refuses logical_slots switchover main
       sql "SELECT pg_drop_replication_slot('cdc')"

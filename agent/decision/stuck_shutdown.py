@@ -9,6 +9,7 @@ from __future__ import annotations
 from agent.decision.command import FenceService, StopService
 from agent.decision.context import Context
 from agent.decision.election.quorum import unreachable_members
+from agent.decision.lease import LeaseRecord
 from agent.decision.resume import is_resuming
 from agent.decision.view import IntentKind
 from agent.toolkit.instant import observer_elapsed_s
@@ -57,10 +58,15 @@ def _needs_a_kill(ctx: Context) -> bool:
 def may_expose_commits(ctx: Context) -> bool:
     """Return whether a clean stop could show a client a commit that the next primary lacks.
 
-    A fast shutdown ends the sessions one by one, and a commit that waits for a standby becomes visible when its session ends.
+    A fast shutdown ends the sessions one by one, and a commit that waits for a standby becomes visible when its session ends. If commits
+    do not wait, only a clean stop shows how far the old sessions have written.
     """
     held_lease = ctx.held_lease
-    return held_lease is not None and any(record.sync_set for record in (held_lease.record, *(a.record for a in held_lease.attempts)))
+    return held_lease is not None and any(map(_has_a_complete_standby, (held_lease.record, *(a.record for a in held_lease.attempts))))
+
+
+def _has_a_complete_standby(record: LeaseRecord) -> bool:
+    return bool(record.sync_set) and record.protects_commits
 
 
 def has_stop_failed(ctx: Context) -> bool:
@@ -79,4 +85,4 @@ def delays_restart_timeout(ctx: Context) -> bool:
 
 def prefers_a_restart(ctx: Context, stop: StopService | None) -> bool:
     """Return whether `stop` has finished the shutdown of a primary whose last writes no standby is known to have."""
-    return stop is not None and stop.cause == CAUSE and ctx.record is not None and not ctx.record.sync_set
+    return stop is not None and stop.cause == CAUSE and ctx.record is not None and not _has_a_complete_standby(ctx.record)

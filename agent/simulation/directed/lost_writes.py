@@ -112,3 +112,18 @@ def old_local_commits(scenario: Scenario) -> Script:
     order = None if suggestion is None else suggestion.plan.order
     scenario.expect(order is not None and order.request.kind is OrderKind.FAILOVER, PROGRESS, "status does not name `failover`")
     scenario.expect(order and order.loss and order.loss.lost_bytes, TRUE_LOSS_BOUND, "status does not say how much is lost")
+
+
+@directed("local-commits-in-a-shutdown", plan=lambda seed: _local_commits_plan(seed, max_lag_bytes=10))
+def local_commits_during_a_stuck_shutdown(scenario: Scenario) -> Script:
+    """In a pause, old sessions hold up the primary's shutdown and commit without the standby, unseen by the agent. The group is resumed."""
+    yield from scenario.wait_until_stable()
+    holder, standby, _ = scenario.hosts_by_role()
+    scenario.submit_request(IntentKind.PAUSE)
+    yield 3.0
+    scenario.inject_fault("hold_up_shutdown", holder)
+    standby.database.is_starved = True
+    yield 35.0
+    scenario.submit_request(IntentKind.RESUME)
+    yield 12.0
+    standby.database.is_starved = False

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agent.decision import records
+from agent.decision import records, stuck_shutdown
 from agent.decision.context import Context
 from agent.decision.election import candidate
 from agent.decision.lease import LeaseRecord
@@ -70,3 +70,9 @@ def age_is_never_limited_in_sync() -> Patch:
 def loss_of_the_synchronous_standby_is_not_estimated() -> Patch:
     """The plan of a forced failover states no size for what the synchronous standby lacks."""
     return always_returns(order_loss.estimate_loss, DataLoss("it may lack only writes that were acknowledged without it"))
+
+
+@mutant("local-commits-are-cut-short", violates=NO_ACKNOWLEDGED_LOSS, schedule="local-commits-in-a-shutdown")
+def stuck_shutdown_is_killed_although_commits_do_not_wait() -> Patch:
+    """A primary whose shutdown is held up is killed and replaced, although its old sessions commit without the sync set."""
+    return patch_everywhere(stuck_shutdown._has_a_complete_standby, lambda record: bool(record.sync_set))

@@ -19,7 +19,6 @@ groups:
   pg-main:
     engine: postgres
     members: [node1, node2, node3]
-    durability: sync
     follows_leader:
       - vip: {address: 192.0.2.100/24}
       - dns: {provider: rfc2136, name: db, zone: example.test, server: 192.0.2.41, tsig_file: /etc/quorate/tsig.key, secondaries: []}

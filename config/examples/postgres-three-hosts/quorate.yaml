@@ -32,7 +32,6 @@ groups:
       pg1: {priority: 100}
       pg2: {priority: 90}
     witnesses: [edge1]                    # if it also runs Postgres, make it a member instead
-    durability: sync
     follows_leader:
       - vip: {address: 192.0.2.100/24}      # needs CAP_NET_ADMIN, CAP_NET_RAW and the extra net
     postgres:

@@ -163,9 +163,9 @@ def assert_upgrade_takes_the_leader_last(workstation: Workstation) -> None:
 def assert_broken_file_changes_no_host(workstation: Workstation) -> None:
     """The second mistake shows only on the leader, which would be the last to get the file."""
     before = workstation.on_each("stat -c %Z /etc/quorate/quorate.yaml")
-    workstation.edit("durability: sync", "durability: synk")
+    workstation.edit("    engine: postgres", "    durability: synk\n    engine: postgres")
     assert "groups.pg-main.durability" in workstation.play(succeeds=False).output
-    workstation.edit("durability: synk", "durability: sync")
+    workstation.edit("    durability: synk\n", "")
     check = "\nchecks:\n  cache: {type: redis, host: 127.0.0.1, password_file: /etc/quorate/forgotten, on: [pg1]}"
     workstation.edit("\nchecks:", check)
     assert "/etc/quorate/forgotten" in workstation.play(succeeds=False).output
@@ -174,7 +174,7 @@ def assert_broken_file_changes_no_host(workstation: Workstation) -> None:
 
 
 def assert_setting_reaches_every_host(workstation: Workstation) -> None:
-    workstation.edit("    durability: sync", "    max_lag: 2MiB\n    durability: sync")
+    workstation.edit("    engine: postgres", "    max_lag: 2MiB\n    engine: postgres")
     assert workstation.play("--check").changed_hosts == ALL
     assert {status(workstation.hosts, name).groups[0].max_lag_bytes for name in THREE_HOSTS} == {1 << 20}
     workstation.play(*QUICKLY)

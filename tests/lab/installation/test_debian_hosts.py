@@ -56,9 +56,8 @@ def test_three_hosts_are_installed_upgraded_and_rebooted(debian_tree: Path, pack
                 hosts.retry_on("pg2", HEALTHY)
             reboot_in_turn(hosts, load, "sync")
             for name in ("pg1", "pg2", "edge1"):
-                hosts.run_on(
-                    name, "sed -i 's/durability: sync/durability: async/' /etc/quorate/quorate.yaml; systemctl reload quorate-agent"
-                )
+                hosts.run_on(name, "sed -i '/engine: postgres/a\\    durability: async' /etc/quorate/quorate.yaml")
+                hosts.run_on(name, "systemctl reload quorate-agent")
             hosts.retry_on("edge1", f"quorate status --details | grep -w async && {HEALTHY}")
             reboot_in_turn(hosts, load, "async")
             assert_stopping_the_target_switches_over(hosts, load)

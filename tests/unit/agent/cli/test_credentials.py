@@ -47,7 +47,6 @@ def tokens(tmp_path: Path) -> TokenFile:
 
 @pytest.fixture
 def on_another_host(monkeypatch: pytest.MonkeyPatch) -> None:
-    """tests/lab has the same between real hosts."""
     monkeypatch.setattr(credentials, "_is_on_this_host", lambda _: False)
 
 

@@ -58,12 +58,12 @@ def test_client_gets_the_keys_of_the_engine(name: str, text: str, connection: st
 
 def test_single_member_group_gets_a_remark_to_add_members(patroni: Path, tmp_path: Path) -> None:
     """A patroni.yml names only its own host, and the resulting file is valid, so only this remark points out the problem."""
-    _, (group, remark), *_ = complete_draft(InitOptions("pg1", sources=(patroni,)), tmp_path).remarks
+    _, _, (group, remark), _ = complete_draft(InitOptions("pg1", sources=(patroni,)), tmp_path).remarks
     assert (group, remark.setting) == ("shop", "members")
     assert remark.sentence.startswith("pg1 is the only member")
     assert "--member" in remark.sentence
     remarks = complete_draft(InitOptions("pg1", sources=(patroni,), members=("pg2=192.0.2.12",)), tmp_path).remarks
-    assert [remark.setting for _, remark in remarks] == ["bootstrap.dcs", "durability"]
+    assert [remark.setting for _, remark in remarks] == ["bootstrap.dcs", "bootstrap.dcs.ttl", "durability"]
 
 
 def test_answers_override_imported_values(patroni: Path, tmp_path: Path) -> None:

@@ -252,12 +252,29 @@ def _init_hosts(options: InitOptions, output: Path, paths: CoordinatorFiles, *, 
     is_complete = _write(draft, output, _agent_uid(draft, server))
     for file, text in server_files.items():
         echo(write_if_changed(file, text, 0o644))
+    may_share_prefix = bool(previous) and bool(options.coordinator.etcd_urls or options.coordinator.consul_urls)  # a new file has its own
+    if apply and is_complete and may_share_prefix:
+        is_complete = _owns_its_groups(output, options.node)
     if isinstance(server, detect_postgres.RunningPostgres):
         _prepare_postgres(draft, directory, server, apply=apply)
     elif apply and any(group["engine"] == "postgres" for group in draft.groups().values()):
         echo_stderr("action required: no roles were created because PostgreSQL is not running here. Run this as root on the primary's host")
         return EXIT_INCOMPLETE
     return 0 if is_complete else EXIT_INCOMPLETE
+
+
+def _owns_its_groups(file: Path, node: str) -> bool:
+    """Report each group that belongs to another installation in the file's coordinator, and return whether there is none."""
+    import asyncio  # noqa: PLC0415 - not needed for --help
+
+    from agent.node.ownership import foreign_groups  # noqa: PLC0415 - not needed for --help
+    from agent.toolkit.clock import SystemClock  # noqa: PLC0415 - not needed for --help
+
+    configuration = load_configuration(file)
+    refusals = asyncio.run(foreign_groups(configuration, node, SystemClock())) if node in configuration.nodes else {}
+    for refusal in refusals.values():
+        echo_stderr(f"action required: {refusal}")
+    return not refusals
 
 
 def _is_for_stack(sources: list[Path], *, is_requested: bool, has_host_options: bool) -> bool:

@@ -13,9 +13,14 @@ import pytest
 
 from agent.configuration.engine_section import postgres_of, redis_of
 from agent.configuration.loader import load
+from agent.coordination.heartbeat import Heartbeat, encode_heartbeat
+from agent.decision.ownership import Credential
+from agent.decision.view import MemberView, ServiceState
 from agent.engines.instances import login_of
+from agent.toolkit.instant import Instant
 from tests.plugins.left_out import require_part
 from tests.polling import eventually
+from tests.servers.etcd import etcd_cluster
 from tests.servers.postgres import PASSWORDS, PostgresServer, oldest_and_newest
 from tests.servers.postgres_member import new_server
 from tests.servers.redis import RedisServer, replica_of
@@ -165,6 +170,20 @@ def test_no_password_reaches_the_server_log(primary: PostgresServer, tmp_path: P
         host="127.0.0.1", port=primary.port, dbname="postgres", user="quorate", password=passwords["monitor"]
     ) as connection:
         assert connection.pgconn.used_password
+
+
+def test_copy_of_another_installations_file_is_reported(primary: PostgresServer, tmp_path: Path) -> None:
+    with etcd_cluster(servers=1) as etcd:
+        arguments = (*drop_roles(primary, tmp_path), "--member", "pg2=192.0.2.12", "--etcd", etcd.servers[0].url, "--apply")
+        assert init(*arguments).returncode == 0
+        assert init(*arguments).returncode == 0
+        prefix = load(tmp_path / "quorate.yaml", {}).coordination.etcd.prefix
+        member = MemberView("pg1", Instant(0, 0), "run", ServiceState.PRIMARY)
+        heartbeat = Heartbeat(1, member, host="production", credential=Credential("X", "there", ("there",), ("key",)))
+        etcd.etcdctl("put", f"{prefix}/pg-main/members/pg1", encode_heartbeat(heartbeat).decode())
+        result = init(*arguments)
+    assert result.returncode == 1
+    assert "pg-main belongs to another installation, which runs on production. Set another `prefix`" in result.stderr
 
 
 def test_apply_fails_until_the_roles_can_log_in(primary: PostgresServer, tmp_path: Path) -> None:

@@ -10,6 +10,7 @@ import socketserver
 import subprocess
 import threading
 from collections.abc import Iterator
+from dataclasses import replace
 from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 from typing import Any
@@ -170,3 +171,21 @@ def test_group_on_etcd_has_three_servers_at_the_configured_urls(capsys: pytest.C
     assert [server["environment"]["ETCD_ADVERTISE_CLIENT_URLS"] for server in servers] == urls
     assert yaml.safe_load(Path("quorate/quorate.yaml").read_text(encoding="utf-8"))["coordination"] == {"etcd": {"url": urls}}
     assert not [name for name in (*services, *map(str, Path("quorate").iterdir())) if "consul" in name]
+
+
+@pytest.mark.parametrize("coordinator", ["consul", "etcd"])
+def test_servers_of_a_new_group_get_only_their_own_secrets_and_keep_them(coordinator: str, capsys: pytest.CaptureFixture[str]) -> None:
+    def secrets() -> dict[Path, bytes]:
+        return {path: path.read_bytes() for path in Path("quorate/secrets").rglob("*") if path.is_file()}
+
+    write({"compose.yaml": DATABASE, ".env": "QUORATE_ETCD_IMAGE=etcd:local"})
+    adoption = Adoption("db", "postgres", 5432, 999, 999, "/pg", "/pg", "", "192.0.2", coordinator=coordinator, has_sidecars=False)
+    write_adoption(Path("quorate/quorate.yaml"), replace(adoption, has_tls=True))
+    server = resolved(*init("--from compose.yaml", capsys))["services"][f"quorate-{coordinator}1"]
+    (mounted,) = (Path(volume["source"]) for volume in server["volumes"] if "secrets" in volume["source"])
+    gossip = ["consul-gossip.hcl"] if coordinator == "consul" else []
+    assert sorted(path.name for path in mounted.iterdir()) == [*gossip, "coordinator-ca.pem", "coordinator-server.pem"]
+    assert mounted.parent.stat().st_mode & 0o077 == 0
+    before = secrets()
+    init("--from compose.yaml", capsys)
+    assert secrets() == before

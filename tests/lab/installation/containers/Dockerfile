@@ -7,7 +7,8 @@
 # - Consul's image is Alpine, and those of Prometheus and Alertmanager are BusyBox (Dockerfile in hashicorp/consul, prometheus/prometheus
 #   and prometheus/alertmanager).
 FROM debian-tree AS servers
-RUN useradd --system consul && install -d -o consul /consul/data && install -d -o nobody /prometheus /alertmanager
+RUN groupadd -o -g 1000 consul && useradd -o -u 100 -g consul consul \
+ && install -d -o consul /consul/data && install -d -o nobody /prometheus /alertmanager
 ENV PATH=/usr/local/bin:/usr/sbin:/usr/bin:/usr/lib/postgresql/15/bin
 STOPSIGNAL SIGINT
 USER nobody

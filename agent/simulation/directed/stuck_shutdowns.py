@@ -44,9 +44,10 @@ def asynchronous_primary_shuts_down(scenario: Scenario) -> Script:
     yield from scenario.wait_until(lambda: holder.database.generation != generation, 10.0)
     acknowledged = set(scenario.world.invariants.writes.acknowledged)
     scenario.reconnect(holder.name, [standby.name])
-    yield from _expect_healthy(scenario, "the group did not recover from the shutdown", 15.0)
+    yield from scenario.wait_until(scenario.world.is_healthy, 15.0)
     primary = scenario.world.primary()
     scenario.expect(primary is not None and acknowledged <= set(primary.database.log), "no-acknowledged-loss", "the shutdown lost writes")
+    scenario.expect(scenario.world.is_healthy(), "progress-after-heal", "the group did not recover from the shutdown")
 
 
 @directed("redis-shutdown-waits-for-a-replica", plan=partial(redis_plan, appends=True))

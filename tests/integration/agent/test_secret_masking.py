@@ -35,7 +35,7 @@ from tests.servers.redis_group import NAMES, PASSWORD, RedisGroup, running_redis
 pytestmark = pytest.mark.extended
 
 MARKER = "Sesame"
-PUBLIC_FILES = {"ca_file", "config_file", "notices_file", "track_file", "traefik_file"}
+PUBLIC_FILES = {"ca_file", "config_file", "notices_file", "state_file", "track_file", "traefik_file"}
 """Every other key that ends in `_file` counts as secret."""
 PLUGIN = """
 from pathlib import Path

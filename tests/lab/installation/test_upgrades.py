@@ -206,6 +206,9 @@ def assert_obstacles_are_found_while_the_primary_serves(load: WriteLoad) -> None
     hosts = load.hosts
     postmaster = hosts.run_on("pg1", POSTMASTER)
     with load.during("failed preparations", max_pause_s=2):
+        hosts.sql("pg1", "SELECT pg_create_physical_replication_slot('archiver', true)")
+        assert_preparation_stops_at(hosts, "would lose these replication slots: archiver")
+        hosts.sql("pg1", "SELECT pg_drop_replication_slot('archiver')")
         configure(hosts, parameters={"vacuum_defer_cleanup_age": 0})
         assert_preparation_stops_at(hosts, 'unrecognized configuration parameter "vacuum_defer_cleanup_age"')
         for name in MEMBERS:

@@ -25,6 +25,7 @@ from agent.decision.operator.order import Divergence, NodeEpochState, OpenOrder
 from agent.decision.ownership import Credential
 from agent.decision.preconditions import PreconditionReport
 from agent.decision.promise import Promise, PromiseRequest
+from agent.decision.replication.divergence import timelines_to_compare
 from agent.decision.replication.durability import SyncWait, with_signs_of_life, write_refusal
 from agent.decision.replication.recent_history import MAX_BRANCHES, recent_history
 from agent.decision.settings import for_heartbeat
@@ -526,8 +527,9 @@ class GroupRuntimeState:
         """Return the heartbeat that this node would publish now."""
         member = self._own_member_view(now)
         others = (self.reading or EMPTY_READING).members
-        readers = (others.get(name) for name in self.group.members if name != self.node)
-        history = recent_history(member.history, readers, self.published_branches)
+        readers = [others.get(name) for name in self.group.members if name != self.node]
+        present = (reader for reader in readers if reader is not None and is_fresh(reader, self.group.renew_s, now))
+        history = recent_history(member.history, readers, self.published_branches, timelines_to_compare(present, self.trusted_record))
         member = member if history is member.history else replace(member, history=history)
         armed_fences = tuple(sorted(layer.value for layer in self.fences.available))
         return Heartbeat(self.beat, member, armed_fences, self.host, self.credential())

@@ -7,6 +7,8 @@ A member has *passed* such a change when it has followed or led since. Until the
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from agent.decision.command import StartService
 from agent.decision.engine_contract import Engine, has_durable_data
 from agent.decision.lease import LeaseRecord, LeaseState, Override, Position
@@ -103,6 +105,12 @@ def predates_a_loss(view: View, record: LeaseRecord, engine: Engine) -> bool:
     if not view.group.holds_lost_writes or not has_durable_data(engine) or position is None:
         return False
     return record.holder != view.node and position.timeline < lossless_since(record)
+
+
+def timelines_to_compare(members: Iterable[MemberView], record: LeaseRecord | None) -> tuple[int, ...]:
+    """Return the timelines of those members that are held unless the leader's history shows that it has all of their writes."""
+    timelines = (member.position.timeline for member in members if member.position is not None)
+    return () if record is None else tuple(timeline for timeline in timelines if 0 < timeline < lossless_since(record))
 
 
 def may_be_held(view: View, record: LeaseRecord, engine: Engine, *, is_held: bool) -> bool:

@@ -73,6 +73,22 @@ def leader_returns_after_a_switchover(scenario: Scenario) -> Script:
     yield from _expect_held(scenario, holder)
 
 
+@directed("old-data-returns-after-many-timelines", plan=lambda seed: replace(default_plan(50.0)(seed), published_branches=1))
+def standby_returns_from_before_the_bootstrap(scenario: Scenario) -> Script:
+    """A standby that has lost no write returns on a timeline for which the record does not vouch, and that heartbeats usually omit."""
+    third = scenario.world.members[-1]
+    third.take_snapshot()
+    yield from scenario.wait_until_stable()
+    third.restore(third.snapshots[0], with_state=True)
+    for _ in range(2):
+        yield 6.0
+        scenario.submit_request(IntentKind.SWITCHOVER)
+    yield 6.0
+    third.power_on()
+    yield from scenario.wait_until(scenario.world.is_healthy, 15.0)
+    scenario.expect(scenario.world.is_healthy(), PROGRESS, f"{third.name} is held although the leader has all of its writes")
+
+
 @directed("unacknowledged-writes-return-late", plan=default_plan(50.0))
 def synchronous_leader_returns_after_a_switchover(scenario: Scenario) -> Script:
     """In `sync`, a primary whose last commits were still waiting returns two leaders later, and needs no operator."""

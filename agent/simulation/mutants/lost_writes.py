@@ -40,6 +40,12 @@ def only_the_last_takeover_counts() -> Patch:
     return patch_everywhere(original, takeover_record)
 
 
+@mutant("old-timeline-is-omitted", violates="progress-after-heal", schedule="old-data-returns-after-many-timelines")
+def old_timeline_is_omitted() -> Patch:
+    """The leader omits the timeline of a member that is held unless it can be compared."""
+    return patch_everywhere(divergence.timelines_to_compare, lambda *_: ())
+
+
 @mutant("every-takeover-may-lose", violates="progress-after-heal", schedule="unacknowledged-writes-return-late")
 def every_takeover_may_lose_writes() -> Patch:
     """After a failover in `sync`, the old primary waits for an operator."""

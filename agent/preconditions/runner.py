@@ -253,4 +253,7 @@ def _interval_s(tester: Tester) -> float:
     if any(result.is_pending for result in tester.results):
         return min(definition.every_s, FAILING_INTERVAL_S) if definition.every_s <= DEFAULT_INTERVAL_S else DEFAULT_INTERVAL_S
     is_failing = any(result.defeats_failover for result in tester.results)
-    return min(definition.every_s, FAILING_INTERVAL_S) if is_failing and definition.every_s <= DEFAULT_INTERVAL_S else definition.every_s
+    if is_failing and definition.every_s <= DEFAULT_INTERVAL_S:
+        return min(definition.every_s, FAILING_INTERVAL_S)
+    delays_readiness = any(result.state == FindingState.UNKNOWN and result.severity == Severity.CRITICAL for result in tester.results)
+    return min(definition.every_s, DEFAULT_INTERVAL_S) if delays_readiness else definition.every_s

@@ -9,7 +9,7 @@ import pytest
 from agent.configuration.loader import parse
 from agent.decision.findings import Finding
 from agent.decision.severity import Severity
-from agent.preconditions import testing
+from agent.preconditions import runner, testing
 from agent.preconditions.catalogue import all_preconditions
 from agent.preconditions.definition import Context, Precondition, ResultName, Scope, failed, passed, unknown, untestable
 from agent.preconditions.results import MAX_PUBLISHED, report_of
@@ -52,6 +52,16 @@ async def test_a_failure_counts_once_it_has_lasted_and_dates_from_its_start() ->
         Finding("port", "pg1", "failed", "critical", "main", "eth1", "it is down", "it would fail", "Repair it", began_wall_s, "pg1"),
     )
     assert not rig.tester.is_confirming
+
+
+async def test_a_rare_test_that_could_not_run_is_soon_repeated() -> None:
+    """Until then, the failover is not reported as ready, as after the reboot of a host whose coordinator has a certificate."""
+    rig = Rig(every_s=180.0)
+    intervals_s = []
+    for observation in (passed("etcd"), unknown("etcd", "timed out"), passed("etcd")):
+        await rig.run(0, observation)
+        intervals_s.append(runner._interval_s(rig.tester))  # noqa: SLF001
+    assert intervals_s == [180, 20, 180]
 
 
 async def test_only_a_pass_restarts_the_confirmation() -> None:

@@ -60,7 +60,7 @@ async def test_a_rare_test_that_could_not_run_is_soon_repeated() -> None:
     intervals_s = []
     for observation in (passed("etcd"), unknown("etcd", "timed out"), passed("etcd")):
         await rig.run(0, observation)
-        intervals_s.append(runner._interval_s(rig.tester))  # noqa: SLF001
+        intervals_s.append(runner._interval_s(rig.tester))
     assert intervals_s == [180, 20, 180]
 
 

@@ -66,6 +66,8 @@ def servers_of(dsn: str, password: str | None = None, table: str = DRILL_TABLE) 
     ports *= len(hosts) if len(ports) == 1 else 1
     if not all(hosts):
         raise ValueError("expected a connection string with a host")
+    if any("@" in host[1:] for host in hosts):  # libpq ends a URL's login at the first @, and messages would show the rest as a host
+        raise ValueError("expected a host without @; write an @ in the user or password as %40, or use password_file")
     if not len(hosts) == len(addresses) == len(ports):
         raise ValueError("expected as many ports and addresses as hosts")
     if not all(port.isascii() and port.isdigit() and len(port) <= 5 and 1 <= int(port) <= 65535 for port in ports):

@@ -143,3 +143,10 @@ async def test_writer_abandons_only_a_few_connections_to_a_slow_server(postgres:
         writer.write_timeout_s = 0.05
         await eventually_async(lambda: writer.ledger.acknowledged)
     assert 3 <= min(writer.ledger.acknowledged) <= 11
+
+
+def test_password_with_an_at_sign_does_not_become_a_host_name() -> None:
+    with pytest.raises(ValueError, match="%40") as error:
+        servers_of("postgresql://shop:head@tail@192.0.2.100/shop")
+    assert "tail" not in str(error.value)
+    assert servers_of("postgresql://shop:head%40tail@192.0.2.100/shop")[0].parameters["password"] == "head@tail"

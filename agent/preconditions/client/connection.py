@@ -6,7 +6,7 @@ import asyncio
 from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from agent.toolkit.hosts import with_port
 from agent.toolkit.threads import in_thread
@@ -45,6 +45,8 @@ class Answer:
     """The session is a pooler's, so the client never sees the server's certificate."""
     warnings: tuple[tuple[str, str], ...] = ()
     """The code and the message of each warning at the login."""
+    write_refusal: str = field(default="", kw_only=True)
+    """Why the application cannot write there, although it is a primary."""
 
     def compared_with(self, leader: Answer) -> Answer | Failure:
         """Return a failure if this has a warning that the leader has not. Only codes count, because messages may be translated."""

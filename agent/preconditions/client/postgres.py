@@ -30,8 +30,12 @@ MAX_FILE_BYTES = 16 << 20
 _FILE_PARAMETERS = ("sslrootcert", "sslcert", "sslkey", "sslcrl", "passfile")
 _IDENTITY_SQL = (
     f"{READ_COMMITTED}; "  # noqa: S608 - a constant
-    "SELECT ARRAY[pg_is_in_recovery()::text, extract(epoch FROM pg_postmaster_start_time())::text, pg_backend_pid()::text]"
+    "SELECT ARRAY[pg_is_in_recovery()::text, extract(epoch FROM pg_postmaster_start_time())::text, pg_backend_pid()::text,"
+    " CASE WHEN current_setting('default_transaction_read_only') = 'on'"
+    " THEN (SELECT source FROM pg_show_all_settings() WHERE name = 'default_transaction_read_only') END]"
 )
+_READ_ONLY_DATABASE = "ALTER DATABASE has turned on default_transaction_read_only, which rejects its writes"
+"""A read-only role is so by design, and the member's agent reports a read-only server."""
 _POSITION_SQL = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END - '0/0'"
 _CLASSES_IN_RECOVERY = ("0A", "25", "40", "55", "57")
 """The SQLSTATE classes of what a standby cannot run, of conflicts with its replay, and of timeouts, as with a cold cache."""
@@ -83,10 +87,11 @@ class _Postgres(Connection):
             connection = await postgres.connect(target, progress)
         try:
             progress.enter("waiting for the first reply")
-            in_recovery, started, pid = await postgres.query_value(connection, _IDENTITY_SQL, target.name)
+            in_recovery, started, pid, read_only_source = await postgres.query_value(connection, _IDENTITY_SQL, target.name)
             rows = await self._query(connection, progress)
             warnings = tuple(entry for entry in progress.login_warnings if not entry[0].startswith(_CLASSES_IN_RECOVERY))
-            return _Rows(in_recovery == "true", started, int(pid) != connection.info.backend_pid, warnings, rows)
+            refusal = _READ_ONLY_DATABASE if read_only_source == "database" else ""
+            return _Rows(in_recovery == "true", started, int(pid) != connection.info.backend_pid, warnings, rows, write_refusal=refusal)
         finally:
             await connection.close()
 

@@ -104,6 +104,8 @@ class RouteTest:
         self.is_pooled = answer.is_pooled
         if answer.is_standby:
             return STANDBY_ANSWERS
+        if answer.write_refusal and self._context.group.client is not None:
+            return Failure(Reason.FAILED, answer.write_refusal)
         if not answer.identity or self._identity == (epoch, answer.identity):
             return None
         primary = await connection.identify(leader)

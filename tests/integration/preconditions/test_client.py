@@ -210,6 +210,15 @@ async def test_query_is_read_only_and_counts_only_where_a_promotion_would_not_he
 
 
 @pytest.mark.extended
+async def test_database_that_rejects_writes_fails_the_route_but_a_role_may_be_read_only(pair: Pair) -> None:
+    witness = witness_of(pair)
+    pair[0].psql("ALTER DATABASE postgres SET default_transaction_read_only = on")
+    assert (await witness.results())["route"] == "critical"
+    assert any("default_transaction_read_only" in result.sentence for result in witness.tester.results)
+    pair[0].psql("BEGIN READ WRITE; ALTER ROLE app SET default_transaction_read_only = on; COMMIT")
+    assert await witness.results() == WORKS
+
+
 async def test_route_must_lead_to_the_leader_itself(pair: Pair) -> None:
     primary, standby = pair
     hosts = f"host=127.0.0.1,127.0.0.1 port={standby.port},{primary.port}"

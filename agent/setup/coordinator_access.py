@@ -20,6 +20,7 @@ from agent.setup.own_files import is_generated
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import UsageError
 from agent.toolkit.security.secrets import read_secret
+from agent.toolkit.text import abridged
 
 KINDS = ("consul", "etcd")
 PREFIX_FILE = "coordinator.prefix"
@@ -27,6 +28,22 @@ PREFIX_FILE = "coordinator.prefix"
 DEFAULT_URLS = {"consul": CONSUL_URL, "etcd": etcd_server.LOCAL_URL}
 TLS_KEYS = ("ca", "ca_file", "cert", "key", "tls_server_name", "verify")
 STAYS_OPEN = "they stay open, so that no agent is locked out. To close them, see docs/maintenance.md#close-an-open-coordinator"
+
+
+def require_same_installation(draft: Draft, file: Path, previous: Mapping[str, Tree]) -> None:
+    """Raise UsageError if the earlier file has none of these hosts, as on a copy of a host. The new ones would get its secrets."""
+    earlier = _addresses(previous)
+    if _connections(previous) and len(earlier) > 1 and earlier.isdisjoint(_addresses(draft.keys)):
+        raise UsageError(
+            f"{file} belongs to an installation on other hosts ({abridged(sorted(earlier), 3)}), whose secrets these hosts would share."
+            f" For a new installation, move all files out of {file.parent} first. To continue that one, remove only {file.name}"
+        )
+
+
+def _addresses(keys: Mapping[str, object]) -> set[str]:
+    section = keys.get("nodes")
+    nodes = section.values() if isinstance(section, dict) else ()
+    return {str(node["address"]) for node in nodes if isinstance(node, dict) and "address" in node}
 
 
 def add_prefix(draft: Draft, directory: Path, previous: Mapping[str, Tree]) -> None:

@@ -244,6 +244,7 @@ def _init_hosts(options: InitOptions, output: Path, paths: CoordinatorFiles, *, 
     directory = output.absolute().parent
     previous = assembly.read_previous(output)
     assembly.complete(draft, options, directory, previous)
+    coordinator_access.require_same_installation(draft, output.absolute(), previous)
     coordinator_access.add_prefix(draft, directory, previous)
     has_tls = coordinator_access.add_certificates(draft, directory, previous, paths.existing_server_files())
     _print_remarks(draft)

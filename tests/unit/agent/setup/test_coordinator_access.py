@@ -92,6 +92,15 @@ def test_installation_of_an_earlier_release_stays_open_and_keeps_the_default_pre
     assert "close-an-open-coordinator" in capsys.readouterr().err
 
 
+def test_copy_of_a_host_does_not_pass_its_secrets_to_other_hosts(capsys) -> None:
+    assert init(SERVERS["etcd"]) == 0
+    CONFIGURATION.write_text(CONFIGURATION.read_text(encoding="utf-8").replace("192.0.2.", "198.51.100."), encoding="utf-8")
+    before = files()
+    assert init(SERVERS["etcd"]) == 64
+    assert "belongs to an installation on other hosts" in capsys.readouterr().err
+    assert files() == before
+
+
 def test_servers_that_are_added_by_a_second_run_are_closed() -> None:
     assert (init(THREE), init(SERVERS["consul"]), connection()["url"]) == (0, 0, "https://127.0.0.1:8501")
 

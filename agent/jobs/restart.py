@@ -222,6 +222,8 @@ class Restart(RestartSteps[RestartParameters, RestartResults]):
             raise JobRefused(f"{name} is not a member of {self.subject}")
         if group.paused:
             raise JobRefused(f"{self.subject} is paused. Restart the service manually; it keeps its role")
+        if any(member.name == name and member.is_kept_read_only for member in group.members):
+            raise JobRefused(f"{name} has diverged and is kept read-only, which a restart does not end. See: quorate status {self.subject}")
         if group.leader == name and not self.parameters.switchover:
             raise JobRefused(f"{name} is the leader of {self.subject}. Switch over to another member first")
         steps = (

@@ -17,6 +17,7 @@ steps:
     host: h2
     shell: |
       eventually grep -q 'read-only at its own address.*quorate reinit main h1 --rewind' $LAB/notifications.log
+      { quorate restart main h1 --yes 2>&1 || true; } | grep 'h1 has diverged'
       obey 'quorate reinit main h1 --rewind' --accept-data-loss
 until: whole
 expect: {writable_overlap_s_max: 0, leader_changes: 1, all_streaming: true}

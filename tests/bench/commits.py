@@ -7,16 +7,20 @@ has less than MIN_SHARE of Patroni's transactions per second. It needs root and 
 from __future__ import annotations
 
 import argparse
+import os
 import re
+import signal
 import statistics
 import sys
 from collections import defaultdict
 from dataclasses import replace
+from pathlib import Path
 
 from tests.bench import parts, table
 from tests.bench.busy_drivers import BusyDriver, create_driver
 from tests.bench.contenders import CONTENDERS, Contender
 from tests.bench.run import print_progress
+from tests.lab.network import Host
 from tests.lab.priority import high_cpu_share
 from tests.polling import WAIT_LIMIT_S, eventually
 
@@ -39,12 +43,20 @@ def pgbench_tps(driver: BusyDriver, clients: int, seconds: int) -> float:
     return float(re.findall(r"^tps = ([0-9.]+)", result.stdout, re.MULTILINE)[-1])
 
 
+def stop_the_load(client: Host) -> None:
+    """End the profile's script, and the pgbench that outlives it."""
+    client.stop_unit("load")
+    for pid in client.processes():
+        if Path(f"/proc/{pid}/comm").read_text(encoding="utf-8") == "pgbench\n":
+            os.kill(pid, signal.SIGKILL)
+
+
 def measure(contender: Contender, seconds: int) -> tuple[float, float]:
     """Return the transactions per second of CLIENTS clients, and the mean milliseconds of one client's transaction."""
     driver = create_driver(contender, SCALE)
     with driver.lab:
         driver.start()
-        driver.lab.client.host.stop_unit("load")
+        stop_the_load(driver.lab.client.host)
         driver.lab.client.stop()
         pgbench_tps(driver, CLIENTS, WARM_UP_S)
         return pgbench_tps(driver, CLIENTS, seconds), 1000 / pgbench_tps(driver, 1, seconds)

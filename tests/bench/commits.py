@@ -7,6 +7,7 @@ has less than MIN_SHARE of Patroni's transactions per second. It needs root and 
 from __future__ import annotations
 
 import argparse
+import contextlib
 import os
 import re
 import signal
@@ -47,8 +48,9 @@ def stop_the_load(client: Host) -> None:
     """End the profile's script, and the pgbench that outlives it."""
     client.stop_unit("load")
     for pid in client.processes():
-        if Path(f"/proc/{pid}/comm").read_text(encoding="utf-8") == "pgbench\n":
-            os.kill(pid, signal.SIGKILL)
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            if Path(f"/proc/{pid}/comm").read_text(encoding="utf-8") == "pgbench\n":
+                os.kill(pid, signal.SIGKILL)
 
 
 def measure(contender: Contender, seconds: int) -> tuple[float, float]:

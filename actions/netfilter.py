@@ -37,7 +37,11 @@ FAMILY_INET = 1
 MAX_REPLY_BYTES = 1 << 16
 MAX_REPLIES = 4096
 TCP = 6
+SYN = 0x02
 RST = 0x04
+TCP_ACK = 0x10
+TCP_HEADER_WORDS = (5, 8)
+"""The usual sizes of a TCP header, without and with timestamps."""
 
 Address = IPv4Address | IPv6Address
 
@@ -119,6 +123,11 @@ def new_chain(table: str, chain: str, hook: Hook, priority: int) -> Message:
     """Create a filter chain with the default policy `accept`, unless it exists."""
     hook_attribute = _nested(4, _u32(1, hook), _u32(2, priority))
     return Message(MessageType.NEW_CHAIN, CREATE, _text(1, table) + _text(3, chain) + hook_attribute + _u32(5, 1) + _text(7, "filter"))
+
+
+def new_unattached_chain(table: str, chain: str) -> Message:
+    """Create a chain that no packet passes."""
+    return Message(MessageType.NEW_CHAIN, CREATE, _text(1, table) + _text(3, chain))
 
 
 def delete_chain(table: str, chain: str) -> Message:
@@ -219,10 +228,67 @@ def peer_traffic(peer: Address, excluded_addresses: Iterable[Address], hook: Hoo
     return family_match + _payload(1, peer_offset, size) + _compare(peer.packed) + b"".join(excluded)
 
 
-def tcp_reset() -> bytes:
-    """Match packets with the RST flag."""
-    mask = _nested(4, pack_attribute(1, bytes([RST]))) + _nested(5, pack_attribute(1, bytes(1)))
-    return _payload(2, 13, 1) + _expression("bitwise", _u32(1, 1), _u32(2, 1), _u32(3, 1), mask) + _compare(bytes([RST]))
+def not_tcp() -> bytes:
+    return _meta(16) + _compare(bytes([TCP]), equal=False)
+
+
+def source_port_not_in_set(name: str) -> bytes:
+    """Match if the source port is not an unexpired element of the set. The packet must be known to be TCP."""
+    return _payload(2, 0, 2) + _not_in_set(name)
+
+
+def set_lacks(name: str, port: int) -> bytes:
+    """Match any packet while `port` is not an unexpired element of the set."""
+    return _expression("immediate", _u32(1, 1), _nested(2, pack_attribute(1, struct.pack(">H", port)))) + _not_in_set(name)
+
+
+def _not_in_set(name: str) -> bytes:
+    return _expression("lookup", _text(1, name), _u32(2, 1), _u32(5, 1))
+
+
+def tcp_connection(source: bytes, destination: bytes, ports: bytes) -> bytes:
+    """Match TCP packets with these packed addresses, and these source and destination ports."""
+    is_ipv4 = len(source) == 4
+    addresses = _payload(1, 12 if is_ipv4 else 8, len(source)) + _compare(source)
+    addresses += _payload(1, 16 if is_ipv4 else 24, len(destination)) + _compare(destination)
+    return _payload(2, 0, 4) + _compare(ports) + _meta(15) + _compare(bytes([socket.AF_INET if is_ipv4 else socket.AF_INET6])) + addresses
+
+
+def tcp_flag(flag: int) -> bytes:
+    """Match TCP packets that have this flag."""
+    return _payload(2, 13, 1) + _bitwise(bytes([flag]), bytes(1)) + _compare(bytes([flag]))
+
+
+def tcp_without_data() -> Iterator[bytes]:
+    """Yield a match for each usual kind of TCP packet that has no data."""
+    for family, header_bytes in ((socket.AF_INET, 20), (socket.AF_INET6, 40)):
+        for words in TCP_HEADER_WORDS:
+            length = _meta(0) + _compare(struct.pack("=I", header_bytes + 4 * words))
+            yield length + _meta(15) + _compare(bytes([family])) + _payload(2, 12, 1) + _compare(bytes([words << 4]))
+
+
+def open_socket() -> bytes:
+    """Match packets from a socket that some process still has open. Only such a socket has a user ID."""
+    return _meta(10)
+
+
+def _bitwise(mask: bytes, xor: bytes) -> bytes:
+    operands = _nested(4, pack_attribute(1, mask)) + _nested(5, pack_attribute(1, xor))
+    return _expression("bitwise", _u32(1, 1), _u32(2, 1), _u32(3, len(mask)), operands)
+
+
+def turn_into_reset() -> bytes:
+    """Replace the flags of a TCP packet by RST and ACK. Its receiver ends the connection, and ignores the data."""
+    write = _expression("payload", _u32(5, 1), _u32(2, 2), _u32(3, 12), _u32(4, 2), _u32(6, 1), _u32(7, 16))
+    return _payload(2, 12, 2) + _bitwise(b"\xff\0", bytes([0, RST | TCP_ACK])) + write
+
+
+def queue(number: int) -> bytes:
+    """Keep the packet in a queue until its listener gives a verdict. Without a listener, it is dropped.
+
+    This is the target NFQUEUE, which more kernels have than the expression `queue`.
+    """
+    return _expression("target", _text(1, "NFQUEUE"), _u32(2, 0), pack_attribute(3, struct.pack("=H6x", number)))
 
 
 def accept() -> bytes:

@@ -84,7 +84,7 @@ class Port:
         accept_conditions = [netfilter.port_in_set(self._set, hook), netfilter.loopback(hook)]
         accept_conditions += [netfilter.peer_traffic(peer, client_addresses, hook) for peer in peers]
         if hook is Hook.OUTPUT:
-            accept_conditions.append(netfilter.tcp_reset())
+            accept_conditions.append(netfilter.tcp_flag(netfilter.RST))
         block_verdict = netfilter.reject_with_reset() if hook is Hook.INPUT else netfilter.drop()
         expressions = [*(port_match + condition + netfilter.accept() for condition in accept_conditions), port_match + block_verdict]
         return tuple(netfilter.new_rule(self.table, self._chains[hook], expression) for expression in expressions)

@@ -73,6 +73,11 @@ def save_upstream(config_file: Path, host: str, port: int, login: Login) -> None
     _replace_directives(config_file, REPLICAOF | UPSTREAM_LOGIN if lines else REPLICAOF, [*lines, f"replicaof {host} {port}"])
 
 
+def save_append_only(config_file: Path) -> None:
+    """Durably configure the server to load and continue its append-only file."""
+    _replace_directives(config_file, frozenset({"appendonly"}), ["appendonly yes"])
+
+
 def _replace_directives(config_file: Path, names: frozenset[str], lines: list[str]) -> None:
     with lock_of(config_file):
         previous = read(config_file)

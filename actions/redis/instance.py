@@ -25,6 +25,8 @@ class Address:
     login: Login = DEFAULT_USER
     socket: Path | None = None
     tls: ssl.SSLContext | None = None
+    source: str | None = None
+    """The local address to connect from."""
 
     def __str__(self) -> str:
         return f"Redis at {self.socket}" if self.socket is not None else f"Redis at {self.host}:{self.port}"

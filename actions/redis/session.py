@@ -99,4 +99,4 @@ class SpareSession:
 async def _open(address: Address) -> Streams:
     if address.socket is not None:
         return await asyncio.open_unix_connection(str(address.socket))
-    return await connect_to(address.host, address.port, address.tls)
+    return await connect_to(address.host, address.port, address.tls, address.source)

@@ -8,9 +8,10 @@ from agent.configuration.engine_section import instance_of
 from agent.configuration.model import Configuration, Group
 from agent.configuration.parsing.error_messages import did_you_mean
 from agent.configuration.routing import hook_roles
-from agent.decision.group import FenceLayer, GroupSpec, Sites
+from agent.decision.group import Durability, FenceLayer, GroupSpec, Sites
 from agent.decision.lease import Terms
 from agent.toolkit.errors import ConfigurationError, UsageError
+from agent.toolkit.system.local_peer import is_loopback
 
 NODE_VARIABLE = "QUORATE_NODE"
 AUTO_FENCES = frozenset({FenceLayer.SEAL, FenceLayer.WATCHDOG})
@@ -34,8 +35,8 @@ def group_spec_of(configuration: Configuration, group_name: str) -> GroupSpec:
         terms=Terms(group.lease.ttl, group.lease.fence_budget),
         renew_s=group.lease.renew,
         patience_s=group.quorum.patience,
-        durability=group.replication,
-        keeps_confirmed_writes=group.durability is not group.replication,
+        durability=durability_of(configuration, group_name),
+        keeps_confirmed_writes=group.engine == "redis" and group.insists_on_sync,
         max_lag_bytes=group.max_lag,
         on_crash=group.on_crash,
         restart_timeout_s=group.restart_timeout,
@@ -55,6 +56,19 @@ def group_spec_of(configuration: Configuration, group_name: str) -> GroupSpec:
         sites=_sites_of(configuration, group),
     )
     return spec.with_active_site(group.sites.first if group.sites is not None and coordinator_sites(configuration) else None)
+
+
+def durability_of(configuration: Configuration, group_name: str) -> Durability:
+    """Return the group's durability. The default of Redis is `async` on loopback addresses, where its replies cannot be held."""
+    group = configuration.groups[group_name]
+    is_impossible = group.engine == "redis" and not group.insists_on_sync and is_on_loopback(configuration, group_name)
+    return Durability.ASYNC if is_impossible else group.durability
+
+
+def is_on_loopback(configuration: Configuration, group_name: str) -> bool:
+    """Return whether all members have loopback addresses. Their Redis may be in protected mode, and accept no other address."""
+    addresses = (configuration.nodes[name].address for name in configuration.groups[group_name].members)
+    return all(address == "localhost" or is_loopback(address) for address in addresses)
 
 
 def coordinator_sites(configuration: Configuration) -> tuple[str, ...]:

@@ -312,8 +312,13 @@ SYNC_TIMEOUT_S = 3.0
 
 
 def _default_durability(keys: dict[str, Any]) -> Durability:
-    is_possible = not rules_out_sync(member.candidacy for member in keys.get("members", {}).values())
-    return Durability.SYNC if keys.get("engine") == "postgres" and is_possible else Durability.ASYNC
+    candidacies = [member.candidacy for member in keys.get("members", {}).values()]
+    if keys.get("engine") == "redis":
+        has_two_coordinators = keys.get("sites") is not None and keys["sites"].first is not None
+        is_possible = sum(candidacy.may_be_synchronous for candidacy in candidacies) > 1 and not has_two_coordinators
+    else:
+        is_possible = keys.get("engine") == "postgres" and not rules_out_sync(candidacies)
+    return Durability.SYNC if is_possible else Durability.ASYNC
 
 
 class Group(Section):
@@ -331,8 +336,10 @@ class Group(Section):
     """Required fencing layers. auto: all that the host supports, at least seal and watchdog. An empty list DISABLES fencing."""
     quorum: Quorum = Quorum()
     """Forced takeover of a leader that still renews its lease."""
+    sites: Annotated[GroupSites | None, AfterValidator(_or_defaults)] = None
+    """Settings for a group that spans sites. Default: the sites of its nodes are ignored."""
     durability: Durability = Field(default_factory=_default_durability)
-    """sync, the default for Postgres: commits wait for a standby, or Redis keeps what WAIT confirmed. async: a failover can lose writes."""
+    """sync, the default except for a cache: a write is acknowledged once a standby has it. async: a failover can lose writes."""
     max_lag: Size = 1 << 20
     """Maximum replication lag of a failover candidate, if commits do not wait for it."""
     on_crash: OnCrash = OnCrash.FAILOVER
@@ -345,8 +352,6 @@ class Group(Section):
     """For a member with writes that the leader lacks. hold: keep them. rejoin: discard them. auto: keep acknowledged ones."""
     cooldown: Duration = 60.0
     """Minimum time between forced takeovers. It doubles with each further one within an hour."""
-    sites: Annotated[GroupSites | None, AfterValidator(_or_defaults)] = None
-    """Settings for a group that spans sites. Default: the sites of its nodes are ignored."""
     remote_fence: RemoteFence | None = None
     """How to fence an old primary from another host. Default: no remote fencing."""
     follows_leader: tuple[FollowsLeaderEntry, ...] = ()
@@ -384,9 +389,9 @@ class Group(Section):
         return self.client if self.drills is None else self.drills.client or self.client
 
     @property
-    def replication(self) -> Durability:
-        """What a write waits for. Redis acknowledges it before any replica has it, whatever `durability` is."""
-        return Durability.ASYNC if self.engine == "redis" and self.durability is Durability.SYNC else self.durability
+    def insists_on_sync(self) -> bool:
+        """Whether `sync` is written out, or implied by strict mode. It then also applies to a cache."""
+        return self.durability is Durability.SYNC and ("durability" in self.model_fields_set or self.sync_timeout == "never")
 
     @property
     def standby_timeout_s(self) -> float:

@@ -97,10 +97,6 @@ def _loss_with_one_cluster(group: GroupSpec, site: str, lost_coordinator: str, *
     site_members = [group.members[node] for node in _members_in(group, site)]
     if not any(candidacy.may_lead for candidacy in site_members):
         return "the primary continues, and failover stays automatic"
-    if group.keeps_confirmed_writes and len(site_members) > 1:
-        return (
-            f"if the primary is there, so is a replica, and it is down until you run `quorate failover {group.name} --to {candidates[0]}`"
-        )
     automatic = (
         f"if the primary is there, automatic failover after about {group.terms.takeover_wait_s + group.sites.failover_delay_s:.0f} s"
     )

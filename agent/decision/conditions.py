@@ -38,6 +38,7 @@ from agent.decision.election.succession import (
 from agent.decision.engine_contract import RejoinStep, has_durable_data
 from agent.decision.group import FenceLayer
 from agent.decision.lease import LeaseState
+from agent.decision.replication import held_replies
 from agent.decision.replication.divergence import keeps_failing_to_start
 from agent.decision.situation import Situation
 from agent.decision.view import IntentKind, ServiceState
@@ -223,7 +224,15 @@ def can_take_lease(ctx: Context) -> bool:
     """
     if not ctx.is_lease_free or (ctx.record is not None and ctx.record.is_cleanly_released and not ctx.has_seen_other_voters):
         return False
+    if ctx.can_force_takeover and not may_take_by_force(ctx):
+        return False
     return ctx.may_try(TakeLease) and not ctx.outdated_data and not safeguards.takeover_blockers(ctx) and is_takeover_due(ctx)
+
+
+def may_take_by_force(ctx: Context) -> bool:
+    """Return False for a Redis other than the synchronous standby. That could return to the running primary, and confirm more writes."""
+    record = ctx.record
+    return record is None or record.complete_servers is None or held_replies.is_complete(ctx.view.members[ctx.view.node], record)
 
 
 def is_writable_without_lease(ctx: Context) -> bool:

@@ -15,12 +15,12 @@ from agent.decision.election.cooldown import Cooldown
 from agent.decision.election.veto import Veto
 from agent.decision.engine_contract import Engine, Loss, RejoinStep, has_durable_data
 from agent.decision.findings import Finding
-from agent.decision.group import FenceLayer, GroupSpec
+from agent.decision.group import Durability, FenceLayer, GroupSpec
 from agent.decision.lease import MAX_DEBTS, CountedVote, Debt, HeldLease, LeaseRecord, LeaseState, Override, is_expired, is_same_boot
 from agent.decision.memory import Memory
 from agent.decision.once import once
 from agent.decision.operator.order import Divergence, OpenOrder
-from agent.decision.replication import acknowledged, divergence, durability, required
+from agent.decision.replication import acknowledged, divergence, durability, held_replies, required
 from agent.decision.replication.durability import SyncPlan, SyncWait
 from agent.decision.view import Intent, IntentKind, MemberView, Outcome, Replica, ServiceState, View
 from agent.toolkit.instant import Instant, has_passed, observer_elapsed_s
@@ -58,6 +58,7 @@ MEMORY_INDEPENDENT_PROPERTIES = frozenset(
         "is_member",
         "is_past_deadline",
         "is_site_active",
+        "is_sync",
         "is_voted_out",
         "last_fence",
         "lease_unchanged_s",
@@ -320,11 +321,28 @@ class Context:
                 return None  # the operator has accepted this loss
         acquired_at = None if self.held_lease is None else self.held_lease.acquired_at
         held_s = math.inf if acquired_at is None else observer_elapsed_s(acquired_at, self.now)
-        crash_loss = self.engine.loss(self.view.service, quorum.last_heartbeats(self.view, self.now), record, held_s)
+        heartbeats = quorum.last_heartbeats(self.view, self.now)
+        crash_loss = None if self._has_best_file(record) else self.engine.loss(self.view.service, heartbeats, record, held_s)
         loss = crash_loss or acknowledged.data_loss(self.view, record, candidates, self.engine, self.now)
         if loss is not None or override is not None:
             return loss
-        return self._unchecked_loss(record) or confirmed_writes.loss_since_election(self.view, record, self.engine, self.now)
+        loss = self._loss_of_acknowledged_writes(record) or self._unchecked_loss(record)
+        return loss or confirmed_writes.loss_since_election(self.view, record, self.engine, self.now)
+
+    def _has_best_file(self, record: LeaseRecord) -> bool:
+        """Return whether this Redis has restarted with its whole file, and no complete server is left that it could be compared with."""
+        record = self.record_for_release(record)
+        members = self.view.members
+        has_whole_file = record.holds_replies and held_replies.has_whole_file(members[self.view.node], record)
+        return has_whole_file and not held_replies.has_complete_standby(self.group, record, members, self.now)
+
+    def _loss_of_acknowledged_writes(self, record: LeaseRecord) -> Loss | None:
+        doubt = self.doubt_about_local_data(self.record_for_release(record)) if self.state is ServiceState.STANDBY else None
+        return None if doubt is None else Loss(f"Redis has restarted, and {doubt.sentence}", is_inconclusive=doubt.is_open)
+
+    def doubt_about_local_data(self, record: LeaseRecord) -> held_replies.Doubt | None:
+        members = self.view.members
+        return held_replies.doubt_about(members[self.view.node], self.group, record, members, self.engine, self.now)
 
     def _unchecked_loss(self, record: LeaseRecord) -> Loss | None:
         """Return a possible loss if this Redis has restarted, and cannot be compared with every replica as `sync` requires."""
@@ -333,14 +351,17 @@ class Context:
         has_led = newest is not None and newest.node == self.view.node
         if not has_led or was_elected or self.state is not ServiceState.STANDBY:
             return None
-        doubt = confirmed_writes.missing_replicas(self.group, self.view.node, self.view.members, self.now)
+        doubt = confirmed_writes.missing_replicas(self.group, record, self.view.node, self.view.members, self.now)
         return None if doubt is None else Loss(f"Redis has restarted, and {doubt.sentence}", is_inconclusive=True)
 
     @property
     def keeps_sync_set(self) -> bool:
-        """Return whether this leader's service is read-only, and a sync set from before its restart may still be in force."""
+        """Return whether this leader's service is read-only, and a sync set from before its restart may still be in force.
+
+        That does not matter for Redis, whose reads wait for the standby too.
+        """
         held_lease = self.held_lease
-        if held_lease is None or self.state is not ServiceState.STANDBY:
+        if held_lease is None or self.state is not ServiceState.STANDBY or not self.engine.survives_a_crash:
             return False
         return bool(held_lease.record.sync_set) or any(attempt.record.sync_set for attempt in held_lease.attempts)
 
@@ -715,6 +736,11 @@ class Context:
     # -------------------------------------------------------------- durability, operator requests and commands
 
     @once
+    def is_sync(self) -> bool:
+        """Return whether the local service, as the primary, is to wait for a standby."""
+        return held_replies.is_sync(self.view, self.record if self.held_lease is None else self.held_lease.record, self.engine)
+
+    @once
     def sync_plan(self) -> SyncPlan:
         """Return the leader's next change to synchronous replication.
 
@@ -729,6 +755,8 @@ class Context:
         excluded_names = not_running.union(self.view.service.impersonated)  # only a running standby can report its delay
         group = candidate.with_only_candidate(self.group, self.target_awaiting_sync)
         group = durability.with_delayed_as_nosync(group, self.view.members, excluded_names)
+        if not self.is_sync and group.durability is Durability.SYNC:
+            group = replace(group, durability=Durability.ASYNC)
         if self.is_handing_over:  # a standby in the preferred site would replace the successor in the sync set
             group = replace(group, sites=None)
         if self.unfit and self.target_awaiting_sync is None and not self.in_flight(StopService):

@@ -134,7 +134,7 @@ def _group_reasons(ctx: Context, ranking: Ranking, candidates: tuple[str, ...]) 
     )
     yield from (reason for applies, reason in rows if applies)
     is_held = record.state is LeaseState.HELD and not ctx.is_expired  # afterwards, the ranking has the same reason
-    if is_held and candidates and (doubt := missing_replicas(ctx.group, record.holder, ctx.view.members, ctx.now)):
+    if is_held and candidates and (doubt := missing_replicas(ctx.group, record, record.holder, ctx.view.members, ctx.now)):
         yield Reason(Blocker.LAG, doubt.sentence)
     if record.debts:
         waited_for = ", ".join(f"{debt.node} (epoch {debt.epoch})" for debt in record.debts)

@@ -123,19 +123,20 @@ class GroupSpec:
     """The longest TTL of the DNS records that point to the leader."""
     sites: Sites | None = None
     keeps_confirmed_writes: bool = False
-    """`durability: sync` for Redis. Its replication is `async`, but no member is promoted that may lack a write that a replica has."""
+    """Whether `durability: sync` is written out for Redis. While replies are not held, a failover then keeps what WAIT has confirmed."""
     holds_lost_writes: bool = False
     """Whether a member with writes that the leader lacks is kept, unless the lease record proves that none of them was acknowledged."""
 
-    @property
-    def configured_durability(self) -> Durability:
-        return Durability.SYNC if self.keeps_confirmed_writes else self.durability
-
     @once
     def shared_settings(self) -> str:
-        """Return a summary of the settings that all members must agree on: the engine, the durability and the voters."""
+        """Return a summary of the settings that all members must agree on: the engine, the durability and the voters.
+
+        The default of Redis counts as `async`. The lease record says whether replies are held, and every agent obeys that.
+        """
         voters_digest = hashlib.blake2s(",".join(self.voters).encode(), digest_size=4).hexdigest()
-        return f"{self.engine}/{self.configured_durability.value}/{len(self.voters)} voters/{voters_digest}"
+        redis_durability = Durability.SYNC if self.keeps_confirmed_writes else Durability.ASYNC
+        durability = redis_durability if self.engine == "redis" else self.durability
+        return f"{self.engine}/{durability.value}/{len(self.voters)} voters/{voters_digest}"
 
     @once
     def nodes(self) -> tuple[str, ...]:

@@ -149,7 +149,20 @@ class Receipt:
 
 def is_same_boot(incarnation: str, other: str) -> bool:
     """Return whether two agent runs were on the same machine during the same boot. An incarnation begins with the boot ID."""
-    return incarnation.partition("-")[0] == other.partition("-")[0]
+    return boot_of(incarnation) == boot_of(other)
+
+
+def boot_of(incarnation: str) -> str:
+    return incarnation.partition("-")[0]
+
+
+@dataclass(frozen=True, slots=True)
+class CompleteServer:
+    """One run of a Redis server that has every acknowledged write. `boot` is its host's boot ID, and is known only for a leader."""
+
+    node: str
+    run_id: str
+    boot: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -206,11 +219,18 @@ class LeaseRecord:
     """Unless it `protects_commits`, the end of the commits that are too old to be lost in a failover. See required.py."""
     lossless_since: int | None = None
     """No takeover has lost an acknowledged write of this timeline or a later one. Read it with `divergence.lossless_since`."""
+    complete_servers: tuple[CompleteServer, ...] | None = None
+    """For Redis in `sync`, the runs of the holder's and the sync set's servers. See held_replies.py. Older agents ignore it."""
 
     @property
     def protects_commits(self) -> bool:
-        """Return whether every acknowledged commit has waited for the sync set. Otherwise the limits of `async` apply to a failover."""
-        return self.sync_set is not None and not self.has_unprotected_commits
+        """Return whether every acknowledged commit is on the sync set's disks. Otherwise the limits of `async` apply to a failover."""
+        return self.sync_set is not None and not self.has_unprotected_commits and self.complete_servers is None
+
+    @property
+    def holds_replies(self) -> bool:
+        """Return whether every write that Redis has acknowledged is in the memory of the sync set."""
+        return self.sync_set is not None and not self.has_unprotected_commits and self.complete_servers is not None
 
     @property
     def last_timeline(self) -> int:
@@ -272,7 +292,7 @@ def encode_record(record: LeaseRecord) -> bytes:
         del value["overrides"]
     if not record.has_unprotected_commits:
         del value["has_unprotected_commits"]
-    for name in ("lost_bytes", "required", "lossless_since"):
+    for name in ("lost_bytes", "required", "lossless_since", "complete_servers"):
         if value[name] is None:
             del value[name]
     return json.dumps(value, separators=(",", ":"), default=lambda nested: [*_fields_of(nested).values()]).encode()
@@ -337,7 +357,12 @@ def _record_of(raw: dict[str, object]) -> LeaseRecord:
         lost_bytes=None if raw.get("lost_bytes") is None else _integer(raw["lost_bytes"]),
         required=_position_of(raw.get("required")),
         lossless_since=None if raw.get("lossless_since") is None else _integer(raw["lossless_since"]),
+        complete_servers=None if raw.get("complete_servers") is None else tuple(map(_server_of, _list(raw["complete_servers"]))),
     )
+
+
+def _server_of(raw: object) -> CompleteServer:
+    return CompleteServer(*map(_text, _list(raw)))
 
 
 def _override_of(raw: list[object]) -> Override:

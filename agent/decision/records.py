@@ -11,8 +11,9 @@ from agent.decision.election.quorum import is_fresh
 from agent.decision.engine_contract import has_durable_data
 from agent.decision.group import Durability, FenceLayer
 from agent.decision.lease import MAX_FORCED_EPOCHS, RESERVED_LSN, Acknowledged, Debt, LeaseRecord, LeaseState, Position, Promotion
+from agent.decision.lease_record import CompleteServer
 from agent.decision.operator import handover_loss
-from agent.decision.replication import acknowledged, divergence, durability, required
+from agent.decision.replication import acknowledged, divergence, durability, held_replies, required
 from agent.decision.resume import resume_refusal
 from agent.decision.safeguards import (
     is_sealed,
@@ -56,13 +57,18 @@ def first_record(ctx: Context) -> LeaseRecord:
         state=LeaseState.HELD,
         voters=ctx.group.voters,
         votes_needed=quorum.votes_needed(len(ctx.group.voters)),
-        sync_set=() if ctx.group.durability is Durability.SYNC else None,
+        sync_set=_first_sync_set(ctx),
         promotions=_first_promotions(ctx, epoch),
         system_identifier=ctx.view.service.system_identifier,
         wrote_to=ctx.view.service.position if ctx.state is ServiceState.PRIMARY else None,
         shared=ctx.group.shared_settings,
         cause="the group was bootstrapped",
     )
+
+
+def _first_sync_set(ctx: Context) -> tuple[str, ...] | None:
+    """Return the sync set of a group that has none yet. A Redis gets it once it is the primary, because a restart may take its data."""
+    return () if ctx.group.durability is Durability.SYNC and ctx.engine.survives_a_crash else None
 
 
 def _first_promotions(ctx: Context, epoch: int) -> tuple[Promotion, ...]:
@@ -94,6 +100,7 @@ def takeover_record(ctx: Context, cause: str) -> LeaseRecord:
         shared=_shared_settings(ctx, ctx.record),
         sync_set=_inherited_sync_set(ctx),
         had_all=_members_with_all_writes(ctx),
+        complete_servers=_inherited_complete_servers(ctx),
         promotions=_with_reservation(ctx, epoch, _with_known_forks(ctx, ctx.record.promotions)),
         debts=_inherited_debts(ctx),
         wrote_to=candidate.last_leader_position(ctx.group, ctx.record, ctx.view.members, ctx.engine, ctx.now),
@@ -129,8 +136,17 @@ def _inherited_sync_set(ctx: Context) -> tuple[str, ...] | None:
     """
     assert ctx.record is not None
     if ctx.record.sync_set is None:
-        return () if ctx.group.durability is Durability.SYNC else None
+        return _first_sync_set(ctx)
     return ctx.record.sync_set if ctx.record.holder == ctx.view.node and not ctx.memory.is_sync_set_bypassed else ()
+
+
+def _inherited_complete_servers(ctx: Context) -> tuple[CompleteServer, ...] | None:
+    """Return the complete servers with which a new epoch begins. The local one joins them if it was elected for its data."""
+    assert ctx.record is not None
+    servers = ctx.record.complete_servers
+    if servers is None or ctx.is_holder_by_record:
+        return servers
+    return held_replies.with_local_server(ctx.view, servers)
 
 
 def _members_with_all_writes(ctx: Context) -> tuple[str, ...]:
@@ -217,13 +233,15 @@ def wanted_record(ctx: Context) -> LeaseRecord:
     assert ctx.held_lease is not None
     record = ctx.held_lease.record
     voters = _voters(ctx, record)
+    sync_set = _sync_set(ctx, record)
     return _replace_if_changed(
         record,
         terms=ctx.group.terms,
         prior_wait_s=_prior_wait_s(ctx, record),
         voters=voters,
         votes_needed=quorum.votes_needed(len(voters)),
-        sync_set=_sync_set(ctx, record),
+        sync_set=sync_set,
+        complete_servers=_complete_servers(ctx, record, sync_set),
         had_all=() if _may_have_been_promoted(ctx, record) else record.had_all,
         acknowledged=_acknowledged_before_promotion(ctx, record),
         has_unprotected_commits=acknowledged.has_unprotected_commits(record, ctx.view.service),
@@ -328,6 +346,12 @@ def _sync_set(ctx: Context, record: LeaseRecord) -> tuple[str, ...] | None:
     if ctx.state is not ServiceState.PRIMARY or ctx.record is None or not plan.changes_record:
         return record.sync_set
     return record.sync_set if plan.record_set and _are_sync_names_uncertain(ctx) else plan.record_set
+
+
+def _complete_servers(ctx: Context, record: LeaseRecord, sync_set: tuple[str, ...] | None) -> tuple[CompleteServer, ...] | None:
+    if sync_set is None or ctx.engine.survives_a_crash:
+        return None
+    return held_replies.of_primary(ctx.view, record, sync_set) if ctx.state is ServiceState.PRIMARY else record.complete_servers
 
 
 def _are_sync_names_uncertain(ctx: Context) -> bool:

@@ -231,7 +231,7 @@ def may_have_more_data_after_expiry(ctx: Context) -> bool:
     No other node has taken the lease, so there is no evidence of a fault on this host. A restart loses nothing, unlike a failover.
     """
     keeps_writes = has_durable_data(ctx.engine) or ctx.view.service.is_append_only
-    is_asynchronous = ctx.record is not None and not ctx.record.protects_commits
+    is_asynchronous = ctx.record is not None and not (ctx.record.protects_commits or ctx.record.holds_replies)
     return keeps_writes and is_asynchronous and ctx.state is ServiceState.DOWN and exit_cause(ctx) == CAUSE_EXPIRED
 
 

@@ -68,6 +68,8 @@ class Replica:
     last_alive_at: Instant | None = None
     """When it last replied or had no reply due (see durability.with_signs_of_life). None if it has shown no sign of life yet."""
     streaming_since: Instant | None = None
+    run_id: str = ""
+    """As in ServiceView."""
 
 
 BLOCKED_COMMIT_S = 3.0
@@ -309,6 +311,12 @@ class ServiceView:
     """On a primary, an LSN that includes every commit. Unlike `position`, it does not advance while the clients write nothing."""
     is_overloaded: bool = False
     """Whether a service in the state UNKNOWN is a primary that is still working, but too slowly for a poll. No rule reads it."""
+    run_id: str = ""
+    """Identifies a running Redis, for as long as it has everything that it has received or written."""
+    is_cache: bool = False
+    """Whether a Redis is configured to evict keys."""
+    can_hold_replies: bool | None = None
+    """Whether this host can hold the replies of its Redis, or None if that has not been tested."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -585,6 +593,12 @@ class MemberView:
     """As in ServiceView."""
     outage_start_wall_s: float | None = None
     """When that outage began, by its own wall clock. Only its next agent process reads this."""
+    run_id: str = ""
+    is_cache: bool = False
+    can_hold_replies: bool | None = None
+    """These three are as in ServiceView."""
+    reads_complete_servers: bool = False
+    """Whether its agent knows that a Redis in the sync set can forget (replication/held_replies.py)."""
 
 
 PUBLISHED_SERVICE_FIELDS = tuple(name for name in field_names(ServiceView) if name in field_names(MemberView))

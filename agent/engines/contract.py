@@ -15,6 +15,7 @@ from actions.base import Guard
 from agent.configuration.model import Configuration
 from agent.configuration.parsing.document import Problem
 from agent.decision.command import RejoinMode
+from agent.decision.group import GroupSpec
 from agent.decision.lease import LeaseRecord, Position, Promotion
 from agent.decision.preconditions import LoginFailure
 from agent.decision.view import Inventory, ServiceView
@@ -41,6 +42,15 @@ class SupportsReplicaNames(Protocol):
 
         `record` is the lease record, or None until it has been read. A start needs it to know the group's timelines and its leader.
         """
+        ...
+
+
+@runtime_checkable
+class HoldsReplies(Protocol):
+    """Optional: a service that needs preparation before it can wait for a standby."""
+
+    def set_group(self, group: GroupSpec, record: LeaseRecord | None) -> None:
+        """Record the group's current settings, and its lease record if that has been read."""
         ...
 
 
@@ -245,6 +255,15 @@ class LeaderProbe(Protocol):
 
     async def probe_writable(self, node: str, timeout_s: float) -> tuple[bool | None, str]:
         """Return True, False, or None for unknown, together with a message."""
+        ...
+
+
+@runtime_checkable
+class ProbesRole(Protocol):
+    """Optional: a `LeaderProbe` whose test is a write, which blocks while the primary waits for a standby."""
+
+    async def probe_role(self, node: str, timeout_s: float) -> tuple[bool | None, str]:
+        """Like `probe_writable`, but only ask whether the service is the primary."""
         ...
 
 

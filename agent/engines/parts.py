@@ -33,7 +33,7 @@ def _postgres() -> EngineParts:
 
 
 def _redis() -> EngineParts:
-    from agent.engines.redis.adapter import redis_service  # noqa: PLC0415 - loaded on demand
+    from agent.engines.redis.builder import redis_service  # noqa: PLC0415 - loaded on demand
     from agent.engines.redis.probe import RedisProbe  # noqa: PLC0415 - loaded on demand
 
     return EngineParts(redis_service, RedisProbe)

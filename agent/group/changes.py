@@ -120,7 +120,8 @@ def replica_decision_inputs(replica: Replica, service: ServiceView) -> tuple[obj
     """
     is_responding = replica.last_alive_at is not None and replica.last_alive_at == service.polled_at
     has_caught_up = service.sync_effective_lsn is not None and replica.flushed_lsn >= service.sync_effective_lsn
-    return replica.name, replica.sender_pid, replica.streaming, replica.is_sync, has_caught_up, None if is_responding else service.polled_at
+    connection = replica.name, replica.sender_pid, replica.run_id
+    return connection, replica.streaming, replica.is_sync, has_caught_up, None if is_responding else service.polled_at
 
 
 def urgent_heartbeat_fields(service: ServiceView) -> tuple[object, ...]:

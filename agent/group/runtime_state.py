@@ -99,6 +99,8 @@ class GroupRuntimeState:
     held_lease: HeldLease | None = None
     service: ServiceView = field(default_factory=lambda: ServiceView(ServiceState.UNKNOWN))
     stopped_for_epoch: int | None = None
+    last_final_epoch: int | None = None
+    """The last `stopped_for_epoch`, until a heartbeat without it is known to be stored."""
     stopped_at: Position | None = None
     """The replay position when replication stopped. Later reports would include a partly received last WAL record."""
     is_stranded: bool = False
@@ -373,6 +375,8 @@ class GroupRuntimeState:
             sentence="it is suspended because its lease expired",
             sealed=last.sealed,
             is_append_only=last.is_append_only,
+            is_cache=last.is_cache,
+            can_hold_replies=last.can_hold_replies,
             replication_name=last.replication_name,
         )
 
@@ -581,6 +585,7 @@ class GroupRuntimeState:
             last_error=last_error(self.failure, service, next(iter(self.coordinator_errors.values()), "")),
             reads_recent_history=True,
             reads_required=True,
+            reads_complete_servers=True,
             is_position_uncertain=service.is_reloaded and not service.is_position_final,
         )
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from actions.redis.instance import RedisInstance
-from agent.engines.redis.adapter import redis_instance
+from agent.engines.redis.builder import redis_instance
 from agent.preconditions.definition import Context
 
 

@@ -253,7 +253,8 @@ class GroupReporter:
     def _report_bypass(self, decision: Decision, now: Instant) -> None:
         if decision.memory.is_sync_set_bypassed and not self._is_sync_set_bypassed:
             impersonated = decision.context.view.service.impersonated
-            cause = f"another client streams as {' and '.join(impersonated)}" if impersonated else "synchronous_standby_names was changed"
+            changed = "the packet filter" if decision.context.group.engine == "redis" else "synchronous_standby_names"
+            cause = f"another client streams as {' and '.join(impersonated)}" if impersonated else f"{changed} was changed"
             sentence = f"commits no longer wait for the synchronous standby, because {cause}. It is not eligible until it has caught up"
             self._note(EventKind.SYNC_SET_BYPASSED, sentence, now, is_warning=True)
         self._is_sync_set_bypassed = decision.memory.is_sync_set_bypassed
@@ -330,7 +331,7 @@ class GroupReporter:
                     last.epoch, partial(append_last_commit, self._coordinator, view.group.name, last.epoch, last.wall_s)
                 )
         service = view.service
-        lsn = acknowledged_lsn(service, awaits_any_replica=view.group.keeps_confirmed_writes)
+        lsn = acknowledged_lsn(service, awaits_any_replica=view.group.keeps_confirmed_writes and not service.sync_names)
         if view.held_lease is None or lsn is None or service.polled_at is None or record is None:
             return
         wall_s = self._clock.wall_s() - observer_elapsed_s(service.polled_at, self._clock.now())

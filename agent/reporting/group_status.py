@@ -14,6 +14,7 @@ from agent.decision.forecast import Reason
 from agent.decision.group import Durability, FenceLayer
 from agent.decision.lease import LeaseState, Position
 from agent.decision.replication.durability import SyncWait
+from agent.decision.replication.held_replies import reason_for_async
 from agent.decision.sites import is_standby_site_reachable, view_for_display
 from agent.decision.view import EndpointView, MemberView, ServiceState, View, VipState, VipView
 from agent.decision.wording import state_text
@@ -69,6 +70,7 @@ def build_group_status(
         lease_moved_s=None if observed_lease is None else max(0.0, observer_elapsed_s(observed_lease.since, now)),
         paused=record is not None and record.paused,
         durability=_durability(view).value,
+        durability_note=_durability_note(view),
         sync_set=None if record is None else record.sync_set,
         failover_possible=not blocking,
         blocking=blocking,
@@ -95,11 +97,21 @@ def build_group_status(
 
 
 def _durability(view: View) -> Durability:
-    """Return the mode that is in force. For Postgres that is the leader's, which differs from this node's while a change is rolled out."""
+    """Return the mode that is in force. That is the leader's, which differs from this node's while a change is rolled out."""
     record = view.lease.record
-    if record is None or view.group.engine != "postgres":
-        return view.group.configured_durability
+    if record is None or view.group.engine == "service":
+        return view.group.durability
     return Durability.ASYNC if record.sync_set is None else Durability.SYNC
+
+
+def _durability_note(view: View) -> str:
+    record = view.lease.record
+    if view.group.engine != "redis" or record is None or record.holds_replies:
+        return ""
+    if record.sync_set is not None:
+        return "except for clients on the Unix socket" if record.has_unprotected_commits else ""
+    reason = reason_for_async(view.group, record, view.members, record.holder) if view.group.durability is Durability.SYNC else ""
+    return f"{reason}; a failover keeps what WAIT has confirmed" if reason and view.group.keeps_confirmed_writes else reason
 
 
 def _reported_findings(view: View, now: Instant) -> Iterator[Finding]:

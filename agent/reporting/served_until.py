@@ -37,7 +37,7 @@ class ServedUntil:
 def acknowledged_lsn(service: ServiceView, *, awaits_any_replica: bool) -> int | None:
     """Return a primary's `committed_lsn`, without what its synchronous standby lacks. An ordinary client is still waiting for that.
 
-    `awaits_any_replica` is for Redis with `durability: sync`, whose clients use WAIT.
+    `awaits_any_replica` is for a Redis whose replies are not held, and whose clients use WAIT.
     """
     if service.committed_lsn is None or not (service.sync_names or awaits_any_replica):
         return service.committed_lsn

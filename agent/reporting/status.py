@@ -530,6 +530,8 @@ class GroupStatus:
     fences: FenceStatus
     intents: tuple[IntentStatus, ...]
     failsafe: FailsafeStatus = FailsafeStatus()
+    durability_note: str = ""
+    """Why a Redis group has `async` instead of `sync`, or which clients `sync` does not cover."""
     blockers: tuple[str, ...] = ()
     """The stable names of all reasons that block or delay a failover."""
     sync_wait: SyncWaitStatus | None = None

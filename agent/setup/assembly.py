@@ -29,6 +29,10 @@ SYNC_EXPLANATION = (
     "sync, so that a failover loses no committed row. From now on, each commit waits for a standby, which adds one network round trip. "
     "With `durability: async`, commits do not wait, and a failover can lose the most recent ones"
 )
+REDIS_SYNC_EXPLANATION = (
+    "sync unless Redis evicts keys, so that a failover loses no acknowledged write. From now on, each reply waits until a replica has the "
+    "writes before it, and appendonly is turned on. With `durability: async`, neither happens, and a failover can lose the last writes"
+)
 NOSYNC_EXPLANATION = "async, because `nosync` leaves no synchronous standby. A failover can lose the most recent commits"
 ADD_MEMBERS_HINT = "add the others with --member NAME=ADDRESS, --from or --answers"
 
@@ -183,6 +187,8 @@ def complete(draft: Draft, options: InitOptions, secrets_dir: Path, previous: Ma
             draft.remarks.append((name, Remark("members", f"{next(iter(members))} is the only member, so {effect}; {ADD_MEMBERS_HINT}")))
         if group["engine"] == "postgres" and "durability" not in group:
             draft.remarks.append((name, _durability_remark(members)))
+        if group["engine"] == "redis" and "durability" not in group and len(members) > 1:
+            draft.remarks.append((name, Remark("durability", REDIS_SYNC_EXPLANATION)))
         if name in imported:
             _review_imported_group(draft, name, group)
     neighbours.add_redis_directories(draft, options.node)

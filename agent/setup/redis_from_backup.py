@@ -18,8 +18,8 @@ from actions.redis.session import RedisAbsent, RedisRefused, connected
 from actions.redis.stage import FINISHED_COPIES, Stage
 from agent.configuration.model import Configuration
 from agent.decision.lease import lease_key
-from agent.engines.redis.adapter import address_of
 from agent.engines.redis.backups import restic_of
+from agent.engines.redis.builder import address_of
 from agent.jobs.restores.redis_source import fetch_intact, find_source, read_catalogs, record_restore
 from agent.setup.first_postgres import poll_coordinator
 from agent.setup.from_backup import Request, next_step_hint, progress_reporter, restore_lock

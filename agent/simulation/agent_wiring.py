@@ -94,10 +94,17 @@ class SimulatedAgent(AgentProcess):
 
     async def probe_writable(self, node: str, timeout_s: float) -> tuple[bool | None, str]:
         """Implement `LeaderProbe`: return whether that member's service accepts writes, as seen from this host."""
+        return await self._probe(node, timeout_s, writes=True)
+
+    async def probe_role(self, node: str, timeout_s: float) -> tuple[bool | None, str]:
+        return await self._probe(node, timeout_s, writes=False)
+
+    async def _probe(self, node: str, timeout_s: float, *, writes: bool) -> tuple[bool | None, str]:
         target = self._cluster.hosts[node]
         is_linked = self._cluster.network.are_linked(self.host.name, node)
         is_reachable = is_linked and target.is_running and not target.is_out_of_reach
-        answer = target.database.probe() if is_reachable else None
+        probe = target.database.probe if writes else target.database.probe_role
+        answer = probe() if is_reachable else None
         if answer is None:
             await asyncio.sleep(timeout_s)
             return False, "no answer"

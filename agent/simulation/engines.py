@@ -18,6 +18,8 @@ from agent.simulation.postgres import Database
 from agent.simulation.replication import Replication
 from agent.simulation.service import SimulatedService
 
+HELD_SHARE = 0.7
+
 
 class EngineName(StrEnum):
     """The engines that can be simulated."""
@@ -66,8 +68,21 @@ def with_engine(plan: Plan, engine: EngineName) -> Plan:
     spec = replace(plan.spec, engine=engine.value, durability=Durability.ASYNC, is_strict=False)
     if engine is EngineName.REDIS:
         plan = replace(plan, saves_every_s=rng.choice((None, 2.0, 10.0)), appends=rng.random() < 0.4)
-        return replace(plan, spec=replace(spec, keeps_confirmed_writes=rng.random() < 0.3 and spec.active_site is None))
+        if rng.random() >= 0.3 or spec.active_site is not None:
+            return replace(plan, spec=spec)
+        return replace(plan, spec=replace(spec, durability=Durability.SYNC, keeps_confirmed_writes=True), cannot_hold=tuple(spec.members))
     if rng.random() < 0.5:
         return replace(plan, spec=spec)
     # It has no port that the kernel fence could close.
     return replace(plan, spec=spec, runs_everywhere=True, has_vip=True, has_kernel_layer=False)
+
+
+def with_held_replies(plan: Plan) -> Plan:
+    """Return a plan whose Redis may have `sync`, by default or written out, on hosts that can hold replies."""
+    rng = Random(f"held replies {plan.seed}")  # noqa: S311 - a simulation is seeded, not secret
+    if plan.spec.engine != EngineName.REDIS or plan.spec.active_site is not None or rng.random() >= HELD_SHARE:
+        return plan
+    is_strict = plan.spec.keeps_confirmed_writes and rng.random() < 0.5
+    cannot_hold = (rng.choice(tuple(plan.spec.members)),) if not is_strict and rng.random() < 0.15 else ()
+    spec = replace(plan.spec, durability=Durability.SYNC, is_strict=is_strict)
+    return replace(plan, spec=spec, cannot_hold=cannot_hold, appends=plan.appends or rng.random() < 0.6)

@@ -104,11 +104,13 @@ class Plan:
     """The start and end of each period in which the clients write nothing."""
     commits_locally: bool = False
     """Whether Postgres has synchronous_commit = local, so that its commits wait for no standby even in `sync`."""
+    cannot_hold: tuple[str, ...] = ()
+    """The hosts that cannot hold the replies of Redis."""
 
     @property
     def protects_commits(self) -> bool:
-        """Whether no automatic failover may lose an acknowledged write."""
-        return self.spec.durability is Durability.SYNC and not self.commits_locally
+        """Whether no automatic failover may lose an acknowledged write, even if all servers restart."""
+        return self.spec.durability is Durability.SYNC and not self.commits_locally and self.spec.engine != "redis"
 
     @property
     def holds_lost_writes(self) -> bool:

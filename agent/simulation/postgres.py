@@ -27,6 +27,8 @@ class WalSender:
     reply_stamp: str
     flushed_lsn: int
     replied_s: float
+    generation: int = 0
+    """The `generation` of the standby's processes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -175,6 +177,10 @@ class Database:
         if self.is_stopping:
             return False, "it is shutting down"
         return (True, "the server accepts writes") if self.state is ServiceState.PRIMARY else (False, "it is a standby")
+
+    def probe_role(self) -> tuple[bool, str] | None:
+        """Like `probe`, for a probe that does not write."""
+        return Database.probe(self) if self.may_lose_data_on_restart else self.probe()
 
     # ------------------------------------------------------------------ processes
 

@@ -1,8 +1,8 @@
 """A simulated Redis and its adapter. The primary role exists only in memory; the configuration file always makes it a replica.
 
-A primary acknowledges a write before any replica has it. A replica continues its primary's stream if its replication ID and offset allow
-that, and otherwise discards its data for a full synchronisation. Unsaved data is lost when a server stops, and so is the replication ID if
-nothing was saved.
+A primary acknowledges a write before any replica has it, unless its replies are held. A replica continues its primary's stream if its
+replication ID and offset allow that, and otherwise discards its data for a full synchronisation. Unsaved data is lost when a server stops,
+and so is the replication ID if nothing was saved.
 
 With an append-only file, all data survives except the last writes before a power cut, but the replication ID does not. The agent records
 the position next to that file, with a short delay.
@@ -11,15 +11,16 @@ the position next to that file, with a short delay.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import NamedTuple
 
 from actions.base import ActionError, Guard
 from agent.decision.command import RejoinMode
-from agent.decision.lease import Position
-from agent.decision.view import Branch, ServiceState, ServiceView
+from agent.decision.group import Durability
+from agent.decision.lease import Position, Promotion
+from agent.decision.view import Branch, Replica, ServiceState, ServiceView
 from agent.simulation.clocks import UNIX_TIME_S
 from agent.simulation.postgres import Database
 from agent.simulation.replication import Replication
@@ -34,6 +35,8 @@ FULL_SYNC_PROBABILITY = 0.3
 """The probability that a full synchronisation finishes in one step."""
 RECORD_INTERVAL_S = 1.0
 MAX_RECORDED_POSITIONS = 8
+MAX_HELD_WRITES = 8
+"""The holder pauses writes when this many wait for the standby."""
 MAX_UNSYNCED_WRITES = 10
 """The most writes that a power cut can lose, because the append-only file is synced every second."""
 
@@ -80,7 +83,23 @@ class RedisServer(Database):
 
     @property
     def can_write_wal(self) -> bool:
-        return super(RedisServer, self).can_write_wal and self.host.scheduler.now_s >= self.paused_until_s and not self.is_stopping
+        is_paused = self.host.scheduler.now_s < self.paused_until_s or self.is_waiting
+        return super(RedisServer, self).can_write_wal and not is_paused and not self.is_stopping
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether the holder has paused writes, because the synchronous standby is absent or late."""
+        senders = (self.senders.get(name) for name in self.sync_names if self.is_writable)
+        return any(sender is None or self.lsn - sender.flushed_lsn >= MAX_HELD_WRITES for sender in senders)
+
+    def probe(self) -> tuple[bool, str] | None:
+        return None if self.is_waiting and self.is_serving else super(RedisServer, self).probe()
+
+    def replicas(self) -> Iterator[Replica]:
+        for replica in super(RedisServer, self).replicas():
+            has_all = replica.flushed_lsn >= max(self.acknowledged_lsn, self.effective_lsn or 0)
+            run_id = str(self.senders[replica.name].generation)
+            yield replace(replica, is_sync=replica.is_sync and has_all, run_id=run_id, reply_stamp="")  # only progress is a sign of life
 
     @property
     def streamed_writes(self) -> list[int]:
@@ -143,6 +162,7 @@ class RedisServer(Database):
         if self.is_running:
             super(RedisServer, self).kill()
             self.recorded_role = None
+            self.sync_names = ()
             self.received_s = None
             self.paused_until_s = 0.0
             if self._is_append_only:
@@ -190,12 +210,14 @@ class RedisServer(Database):
         self.promoting = None
         self.upstream = None
         self.receiving = False
-        self.acknowledged_lsn = self.lsn
+        self.effective_lsn = self.lsn
+        self.acknowledged_lsn = 0 if self.sync_names else self.lsn  # clients may read whatever the standby confirms
         return f"to timeline {timeline}, with {self.lsn - 1} writes"
 
     def demote(self) -> None:
         """Become a replica without an upstream, with the same data and replication ID."""
         self.state = ServiceState.STANDBY
+        self.sync_names = ()
         self.senders.clear()
 
     def _start_stream(self, timeline: int) -> None:
@@ -283,7 +305,8 @@ class SimulatedRedisAdapter(SimulatedService):
         if view.state is ServiceState.STANDBY and not self._is_promoting:
             self._record_role(ServiceState.STANDBY)
         self._record_position()
-        return replace(view, is_append_only=self._cluster.plan.appends)
+        can_hold = self._host.name not in self._cluster.plan.cannot_hold if self._host.spec.durability is Durability.SYNC else None
+        return replace(view, is_append_only=self._cluster.plan.appends, can_hold_replies=can_hold)
 
     def _record_position(self) -> None:
         """Record the position of the append-only file, if the group knows the server's replication ID."""
@@ -328,8 +351,15 @@ class SimulatedRedisAdapter(SimulatedService):
             sealed=True,
             replicas=tuple(database.replicas()) if state is ServiceState.PRIMARY else (),
             last_write_wall_s=self._received_wall_s(database) if state is ServiceState.STANDBY else None,
-            committed_lsn=committed_lsn(database) if state is ServiceState.PRIMARY else None,
+            committed_lsn=self._committed_lsn(database) if state is ServiceState.PRIMARY else None,
+            run_id=str(database.generation),
+            sync_names=database.sync_names if state is ServiceState.PRIMARY else (),
+            sync_effective_lsn=database.effective_lsn,
         )
+
+    def _committed_lsn(self, server: RedisServer) -> int:
+        confirmed_lsn = max(server.acknowledgeable_lsn(), server.effective_lsn or 0) if server.sync_names else server.lsn
+        return min(committed_lsn(server), confirmed_lsn)
 
     def _received_wall_s(self, server: RedisServer) -> float | None:
         return None if server.received_s is None else UNIX_TIME_S + server.received_s + self._host.clocks.wall_offset_s
@@ -418,7 +448,17 @@ class SimulatedRedisAdapter(SimulatedService):
         finally:
             self._is_promoting = False
 
+    async def promote(
+        self, sync_names: tuple[str, ...] | None, promotions: tuple[Promotion, ...], guard: Guard, *, may_start_alone: bool = False
+    ) -> None:
+        self._require_holder(() if may_start_alone else sync_names or ())
+        can_hold = self._host.name not in self._cluster.plan.cannot_hold
+        await super().promote(sync_names if can_hold else (), promotions, guard, may_start_alone=may_start_alone)
+
     async def set_sync_names(self, names: tuple[str, ...], guard: Guard) -> None:
-        del guard
-        if names:
-            raise ActionError("Redis acknowledges a write before any replica has it")
+        self._require_holder(names)
+        await super().set_sync_names(names, guard)
+
+    def _require_holder(self, names: tuple[str, ...]) -> None:
+        if names and self._host.name in self._cluster.plan.cannot_hold:
+            raise ActionError("this host cannot hold replies")

@@ -71,7 +71,9 @@ class Replication:
             return
         if not database.receiving:
             self._sender_count += 1
-            source.senders[name] = WalSender(self._sender_count, str(self.cluster.now_s), database.lsn, self.cluster.now_s)
+            source.senders[name] = WalSender(
+                self._sender_count, str(self.cluster.now_s), database.lsn, self.cluster.now_s, database.generation
+            )
         database.receiving = True
         if not database.is_prefix_of(source):
             self.cluster.fail("one-history", f"{name} receives from {source_name}, whose history has diverged")

@@ -20,7 +20,7 @@ from agent.decision.lease import RATE_ERROR
 from agent.simulation import faults, phases
 from agent.simulation import plan as plans
 from agent.simulation.disasters import with_disaster
-from agent.simulation.engines import EngineName, with_engine
+from agent.simulation.engines import EngineName, with_engine, with_held_replies
 from agent.simulation.phases import RunResult
 from agent.simulation.plan import CoordinatorName, Plan, with_coordinator, with_idle_periods, with_lost_writes, with_short_histories
 from agent.simulation.preconditions import with_failed_preconditions
@@ -75,7 +75,8 @@ def draw(
     `drift` is the largest error of a clock's rate, as a fraction. Without `coordinator`, the seed chooses one.
     """
     plan = with_failed_preconditions(with_sites(with_disaster(plans.draw(seed, faults.KINDS, drift))))
-    return with_coordinator(with_idle_periods(with_lost_writes(with_short_histories(with_engine(plan, engine)))), coordinator)
+    plan = with_held_replies(with_engine(plan, engine))
+    return with_coordinator(with_idle_periods(with_lost_writes(with_short_histories(plan))), coordinator)
 
 
 def run_world(world: World, *, heals: bool = True) -> RunResult:

@@ -87,7 +87,7 @@ def describe(plan: Plan) -> Iterator[str]:
     failsafe = "failsafe" if spec.failsafe else "no failsafe"
     engine = "" if spec.engine == "postgres" else f"{spec.engine}, "
     yield (
-        f"seed {plan.seed}: {engine}members {', '.join(spec.members)}{witnesses}; {spec.configured_durability.value}, "
+        f"seed {plan.seed}: {engine}members {', '.join(spec.members)}{witnesses}; {spec.durability.value}, "
         f"ttl {spec.terms.ttl_s:g} s, fence_budget {spec.terms.fence_budget_s:g} s, on_crash {spec.on_crash.value}, {failsafe}"
     )
     yield f"world: {', '.join(_describe_world(plan))}"

@@ -43,6 +43,10 @@ class Writes:
         """For each member whose heartbeats show a healthy standby without a gap, the times of the first and the last of them."""
         self._known_standbys: dict[Host, int] = {}
         """The standbys that the last election could see, each with the generation of its processes."""
+        self._promoted_in = (0, 0, 0)
+        """The generation of the last primary's processes, its host's boot number, and its timeline."""
+        self._complete_standbys: dict[Host, int] | None = None
+        """The sync set of the last Redis primary, with the generations that it recorded. None unless its replies were held."""
 
     @property
     def max_unreported(self) -> int:
@@ -116,6 +120,8 @@ class Writes:
     def on_lease_written(self, commit: Commit, record: LeaseRecord, *, begins_epoch: bool) -> None:
         self._longest_lease_s = max(self._longest_lease_s, record.terms.ttl_s + record.terms.fence_budget_s)
         self._longest_ttl_s = max(self._longest_ttl_s, record.terms.ttl_s)
+        if self._last_primary is not None and record.holder == self._last_primary.name:
+            self._note_complete_standbys(record)
         if begins_epoch:
             hosts = self._cluster.hosts
             self._known_standbys = {
@@ -123,6 +129,26 @@ class Writes:
                 for name, (first_s, last_s) in self._reporting_s.items()
                 if name in record.voters and commit.sent_s - first_s >= record.terms.ttl_s and self._is_recent(last_s, commit.sent_s)
             }
+
+    def _note_complete_standbys(self, record: LeaseRecord | None) -> None:
+        if record is None or not record.holds_replies:
+            self._complete_standbys = None
+            return
+        servers = (server for server in record.complete_servers or () if server.node in (record.sync_set or ()))
+        self._complete_standbys = {self._cluster.hosts[server.node]: int(server.run_id) for server in servers}
+
+    def _check_held_writes(self, host: Host, missing: set[int]) -> None:
+        """Check that a Redis whose replies were held loses nothing while a server that had to have every write still has them."""
+        last = self._last_primary
+        if not missing or last is None or self._complete_standbys is None:
+            return
+        generation, boot_number, timeline = self._promoted_in
+        keepers = [standby for standby, recorded in self._complete_standbys.items() if standby.database.generation == recorded]
+        has_file = self._cluster.plan.appends and last.is_up and last.boot_number == boot_number and not last.database.is_blank
+        is_file_current = has_file and last.database.known_position.timeline == timeline
+        keepers += [last] if last.database.generation == generation or is_file_current else []
+        if keepers:
+            self._cluster.fail(NO_ACKNOWLEDGED_LOSS, f"{host.name} was promoted without {len(missing)} writes that {keepers[0].name} had")
 
     def check_new_primary(self, host: Host) -> None:
         """Check that the primary has every write in `sync`, and that its loss in `async` is limited in size and in time."""
@@ -135,11 +161,14 @@ class Writes:
             allowed_count = spec.max_lag_bytes + self.max_unreported
         recoverable = missing
         if host.database.may_lose_data_on_restart:
+            self._check_held_writes(host, missing)
             self._check_confirmed_writes(host, missing)
+            self._note_complete_standbys(self._cluster.lease())
             surviving = self._surviving_writes()
             recoverable = missing & (surviving | self._writes_of_last_primary())
             missing = missing & surviving
         self._last_primary = host
+        self._promoted_in = host.database.generation, host.boot_number, host.database.timeline
         if len(missing) > allowed_count:
             self._cluster.fail(NO_ACKNOWLEDGED_LOSS, f"{host.name} was promoted without {len(missing)} acknowledged writes")
         age_s = self._served_s - min((self._acknowledged_at_s[write] for write in recoverable), default=self._served_s)
@@ -152,7 +181,8 @@ class Writes:
 
     def _check_confirmed_writes(self, host: Host, missing: set[int]) -> None:
         """Check that, with `sync` for Redis, no replica has a write in memory that the new primary lacks. It may have confirmed that."""
-        for replica in self._cluster.members if self._cluster.plan.spec.keeps_confirmed_writes else ():
+        applies = self._cluster.plan.spec.keeps_confirmed_writes and self._complete_standbys is None
+        for replica in self._cluster.members if applies else ():
             if replica is not self._last_primary and (lost := missing.intersection(replica.database.streamed_writes)):
                 self._cluster.fail(
                     NO_ACKNOWLEDGED_LOSS, f"{host.name} was promoted without {len(lost)} writes that {replica.name} confirmed"

@@ -43,16 +43,15 @@ async def first_reachable(
     return await connect(addresses[-1])
 
 
-async def open_stream(address: str, port: int, tls: ssl.SSLContext | None, host: str) -> Streams:
-    """Connect to one IP address of `host`, which is the name that TLS sends and verifies."""
-    if tls is None:
-        return await asyncio.open_connection(address, port)
-    return await asyncio.open_connection(address, port, ssl=tls, server_hostname=host)
+async def open_stream(address: str, port: int, tls: ssl.SSLContext | None, host: str, source: str | None = None) -> Streams:
+    """Connect to one IP address of `host`, which is the name that TLS sends and verifies. `source` is the local address to use."""
+    local_address = None if source is None else (source, 0)
+    return await asyncio.open_connection(address, port, ssl=tls, server_hostname=None if tls is None else host, local_addr=local_address)
 
 
-async def connect_to(host: str, port: int, tls: ssl.SSLContext | None = None) -> Streams:
+async def connect_to(host: str, port: int, tls: ssl.SSLContext | None = None, source: str | None = None) -> Streams:
     """Resolve a host, and connect to the first of its addresses that works. Raises OSError."""
-    return await first_reachable(await addresses_of(host), lambda address: open_stream(address, port, tls, host))
+    return await first_reachable(await addresses_of(host), lambda address: open_stream(address, port, tls, host, source))
 
 
 def abort(transport: asyncio.WriteTransport) -> None:

@@ -40,6 +40,8 @@ class Target:
     socket: str | None = None
     tls: bool = False
     db: int = 0
+    source: str | None = None
+    """The local address to connect from."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -185,7 +187,7 @@ async def _open(target: Target, context: ssl.SSLContext | None, progress: Progre
 async def _open_at(address: str, target: Target, context: ssl.SSLContext | None, progress: Progress) -> Streams:
     progress.enter(f"connecting {'' if context is None else 'over TLS '}to {address} port {target.port}")
     try:
-        return await open_stream(address, target.port, context, target.host)
+        return await open_stream(address, target.port, context, target.host, target.source)
     except ssl.SSLError as error:
         raise explain_connect_error(error, target.name).error from None
 

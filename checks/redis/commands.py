@@ -27,7 +27,7 @@ from checks.network import (
     timeout_failure,
 )
 from checks.redis.client import Login, Refused, Session, Target, connected
-from checks.redis.facts import parse_info
+from checks.redis.facts import Role, parse_info
 
 PROBE_KEY = "quorate:probe"
 """This key never exists, because the probe writes an empty string at offset 0. The user needs permission to SETRANGE it."""
@@ -157,6 +157,17 @@ async def is_writable(server: Server, timeout_s: float) -> tuple[bool | None, st
         if not isinstance(error, Refused) or error.code != "OOM":
             return None if reason in MAY_STILL_SERVE else False, sentence
     return resolver.qualify(sentence)
+
+
+async def is_primary(server: Server, timeout_s: float) -> tuple[bool | None, str]:
+    """Like `is_writable`, but without a write."""
+    try:
+        role = parse_info(await execute_once(server, timeout_s, "INFO")).role
+    except ProbeFailed as error:
+        return None if error.failure.reason in MAY_STILL_SERVE else False, error.failure.sentence
+    except (KeyError, ValueError):
+        return None, f"{server.target.name} did not send a valid Redis response"
+    return role is Role.MASTER, f"{server.target.name} is {'the primary' if role is Role.MASTER else 'a replica'}"
 
 
 async def _is_copying_to_a_replica(server: Server, timeout_s: float) -> bool:

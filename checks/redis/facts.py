@@ -105,6 +105,8 @@ class RedisFacts(Facts):
     is_at_maxclients: bool = False
     is_stopping: bool = False
     """Whether a shutdown is waiting for replicas, which blocks writes for up to shutdown-timeout."""
+    run_id: str = ""
+    has_backlog: bool = False
 
 
 def parse_info(text: str) -> RedisFacts:
@@ -132,6 +134,8 @@ def parse_info(text: str) -> RedisFacts:
         has_blocked_clients=info.get("blocked_clients", "0") != "0",
         is_at_maxclients=0 < int(info.get("maxclients", 0)) <= int(info.get("connected_clients", 0)) + int(info["connected_slaves"]),
         is_stopping="shutdown_in_milliseconds" in info,
+        run_id=info.get("run_id", ""),
+        has_backlog=info.get("repl_backlog_active") == "1",
     )
 
 

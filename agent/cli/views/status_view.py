@@ -274,7 +274,9 @@ def _detail_items(group: GroupStatus) -> Iterator[str]:
         yield f"failsafe mode unavailable ({group.failsafe.absence})"
     if group.failsafe.promised_epoch is not None:
         yield f"failsafe acknowledgement given for epoch {group.failsafe.promised_epoch}"
-    yield group.durability if group.sync_set is None else f"{group.durability} (sync set: {', '.join(group.sync_set) or 'empty'})"
+    sync_set = "" if group.sync_set is None else f"sync set: {', '.join(group.sync_set) or 'empty'}"
+    notes = "; ".join(filter(None, (sync_set, group.durability_note)))
+    yield f"{group.durability} ({notes})" if notes else group.durability
 
 
 def _sentinel(sentinel: SentinelStatus) -> str:

@@ -169,7 +169,7 @@ def _group_problems(name: str, group: Group, node_names: tuple[str, ...], nodes:
         yield Problem((*base, "members"), "no member can become the leader, because each has nofailover or priority 0")
     if group.durability is Durability.QUORUM:
         yield Problem((*base, "durability"), planned_value_message("quorum", ("async", "sync")))
-    if group.durability is not group.replication and group.sites is not None and group.sites.first is not None:
+    if group.engine == "redis" and group.durability is Durability.SYNC and group.sites is not None and group.sites.first is not None:
         sentence = "sync is not supported for Redis if each site has its own coordinator, because a lost site would prevent every failover"
         yield Problem((*base, "durability"), f"{sentence}; remove this key", ((*base, "sites"),))
     if group.member_checks and group.engine not in ("postgres", "redis"):
@@ -182,9 +182,7 @@ def _group_problems(name: str, group: Group, node_names: tuple[str, ...], nodes:
 def _strict_mode_problems(base: Path, group: Group) -> Iterator[Problem]:
     if group.sync_timeout != "never" or group.has_external_failover:
         return
-    if group.engine == "redis":
-        yield Problem((*base, "sync_timeout"), "a Redis primary never waits for a replica; remove this key, and see min_replicas_to_write")
-    elif group.durability is not Durability.SYNC:
+    if group.durability is not Durability.SYNC:
         sentence = "never has no effect without `durability: sync`; set that, or remove this key"
         yield Problem((*base, "sync_timeout"), sentence, ((*base, "durability"),))
     elif sum(candidacy.may_be_synchronous for candidacy in group.candidacies.values()) < 2:

@@ -62,7 +62,7 @@ def _failover_drill_problems(base: Path, drills: Drills, group: Group) -> Iterat
         yield Problem((*base, "rehearsal"), "the rehearsal requires a `sites` section in this group", ((*base[:2], "sites"),))
     if group.has_external_failover and "kill" in drills.model_fields_set:
         yield Problem((*base, "kill"), "quorate does not control the servers of a Sentinel group, so it has no kill drill; remove this key")
-    elif drills.kill.schedule and group.engine != "service" and group.replication is Durability.ASYNC and not drills.kill.allow_data_loss:
+    elif drills.kill.schedule and group.engine != "service" and group.durability is Durability.ASYNC and not drills.kill.allow_data_loss:
         sentence = "replication is asynchronous, so this drill can lose real writes; set allow_data_loss: true, or remove the schedule"
         yield Problem((*base, "kill", "schedule"), sentence, ((*base[:2], "durability"), (*base, "kill", "allow_data_loss")))
     if (drills.switchover.schedule or drills.kill.schedule) and group.drill_client is None and group.engine not in ("postgres", "redis"):

@@ -16,7 +16,7 @@ from agent.decision.election.quorum import is_fresh
 from agent.decision.engine_contract import Engine
 from agent.decision.group import Candidacy, GroupSpec
 from agent.decision.lease import LeaseRecord, LeaseState, Position
-from agent.decision.replication import acknowledged, required
+from agent.decision.replication import acknowledged, held_replies, required
 from agent.decision.replication.divergence import EMPTY_POSITION
 from agent.decision.view import LogicalSlots, MemberView, Replica, ServiceState, ServiceView, View
 from agent.decision.wording import state_text
@@ -25,6 +25,8 @@ from agent.toolkit.text import size_text
 
 NOT_RUNNING_STATES = (ServiceState.DOWN, ServiceState.STARTING, ServiceState.CRASHED)
 NOT_WRITABLE_STATES = (ServiceState.DOWN, ServiceState.STANDBY)
+NOT_SYNCHRONOUS = "not a synchronous standby"
+HAS_RESTARTED = "has restarted since it was last known to have every write"
 POSITION_WAIT_S = 0.3
 """How long an election of a Postgres in `async` waits for the final positions of all reachable members."""
 RANK_STEP_S = 0.5
@@ -104,8 +106,9 @@ def _rank_members(group: GroupSpec, record: LeaseRecord, members: Mapping[str, M
                 or _lag_objection(lsn, best_position.lsn, group, record)
                 or age_objection(members[name], lsn, required_lsn, record)
             )
-        if not objections[name] and (doubt := doubt_about(members[name], group, record, members, engine, now)):
-            objections[name] = Objection(ObjectionKind.NOT_FINAL if doubt.is_brief else ObjectionKind.LAG, doubt.sentence)
+        for find_doubt in (held_replies.doubt_about, doubt_about):
+            if not objections[name] and (doubt := find_doubt(members[name], group, record, members, engine, now)):
+                objections[name] = Objection(ObjectionKind.NOT_FINAL if doubt.is_brief else ObjectionKind.LAG, doubt.sentence)
     eligible = [members[name] for name in group.members if not objections[name]]
     objections |= {member.name: pending_reload_objection(member, eligible, best_position.lsn, record) for member in eligible}
     released_by = record.holder if record.state is LeaseState.VACATED else None
@@ -189,6 +192,9 @@ def forecast_ranking(
         name: leader_objection if name == record.holder else _objection(name, group, record, members, engine, now) for name in group.members
     }
     for name in group.members:
+        if not objections[name] and held_replies.doubt_about(members[name], group, record, members, engine, now):
+            has_restarted = name in (record.sync_set or ())
+            objections[name] = Objection(ObjectionKind.SYNC_SET, HAS_RESTARTED if has_restarted else NOT_SYNCHRONOUS)
         if not objections[name] and not members[name].receiving:  # the heartbeat of a streaming standby may be older than the record
             objections[name] = _data_loss_objection(members[name], record)
         if not objections[name]:
@@ -331,8 +337,8 @@ def _objection(
         return Objection(ObjectionKind.HISTORY, member.outdated_data)
     if mismatch := shared_settings_mismatch(record, member):
         return Objection(ObjectionKind.TERMS, mismatch)
-    if not _satisfies_durability(name, record):
-        return Objection(ObjectionKind.SYNC_SET, "not a synchronous standby")
+    if not _satisfies_durability(name, record) and record.complete_servers is None:  # see held_replies.doubt_about
+        return Objection(ObjectionKind.SYNC_SET, NOT_SYNCHRONOUS)
     if unusable := engine.divergence(member, record) or collation_mismatch(member, members.get(record.holder)):
         return Objection(ObjectionKind.HISTORY, unusable)
     return Objection(ObjectionKind.PROBLEM, member.problem) if member.problem else None

@@ -1,28 +1,26 @@
 """Keeps a failover from losing a write that only one Redis replica has. Pure.
 
 `WAIT 1` returns as soon as any replica has the write, and nothing records which. Only the final positions of all replicas show it. By
-default an election waits for them for a limited time. With `durability: sync`, it waits without a limit.
+default an election waits for them for a limited time. If `durability: sync` is written out and replies are not held, it waits without a
+limit.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import NamedTuple
 
 from agent.decision.election.quorum import is_fresh
 from agent.decision.engine_contract import Engine, Loss
 from agent.decision.group import GroupSpec
 from agent.decision.lease import LeaseRecord, LeaseState, Position
 from agent.decision.replication.divergence import EMPTY_POSITION
+from agent.decision.replication.held_replies import Doubt
 from agent.decision.view import MemberView, ServiceState, View
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
 
-class Doubt(NamedTuple):
-    """Why a candidate may lack a confirmed write. `is_brief` if a running replica is about to report."""
-
-    sentence: str
-    is_brief: bool = False
+def _applies(group: GroupSpec, record: LeaseRecord) -> bool:
+    return group.keeps_confirmed_writes and not record.holds_replies
 
 
 def awaited_replicas(view: View, order: tuple[str, ...]) -> list[str]:
@@ -48,9 +46,9 @@ def _was_recently_a_replica(view: View, member: MemberView) -> bool:
     return not has_no_stream and observer_elapsed_s(member.heartbeat_at, observed_lease.since) <= view.group.terms.ttl_s
 
 
-def missing_replicas(group: GroupSpec, primary: str, members: Mapping[str, MemberView], now: Instant) -> Doubt | None:
+def missing_replicas(group: GroupSpec, record: LeaseRecord, primary: str, members: Mapping[str, MemberView], now: Instant) -> Doubt | None:
     """Return the doubt, in `sync`, if a member other than `primary` cannot tell which writes it has confirmed."""
-    others = (name for name in sorted(group.members) if name != primary) if group.keeps_confirmed_writes else ()
+    others = (name for name in sorted(group.members) if name != primary) if _applies(group, record) else ()
     missing = [
         name for name in others if not is_fresh(members.get(name), group.renew_s, now) or members[name].state is not ServiceState.STANDBY
     ]
@@ -65,11 +63,11 @@ def doubt_about(
     """Return why the candidate may lack a confirmed write in `sync`, or None if it has them all."""
     position = _position(candidate)
     newest = record.newest_promotion
-    if not group.keeps_confirmed_writes or newest is None or _has_all_of_a_demoted_primary(position, record):
+    if not _applies(group, record) or newest is None or _has_all_of_a_demoted_primary(position, record):
         return None
     if position.timeline < newest.timeline and position.lsn < newest.switch_lsn:
         return Doubt(f"it lacks writes that {newest.node} had before its promotion (durability: sync)")
-    if missing := missing_replicas(group, newest.node, members, now):
+    if missing := missing_replicas(group, record, newest.node, members, now):
         return missing
     return _doubt_from([members[name] for name in sorted(group.members) if name != newest.node], position, record, engine)
 
@@ -80,7 +78,7 @@ def must_report_again(name: str, upstream: str | None, group: GroupSpec, record:
     The former primary is still running after such an election. A replica that has not seen the takeover may follow it again meanwhile.
     """
     newest = record.newest_promotion
-    if not group.keeps_confirmed_writes or newest is None or newest.node == record.holder:
+    if not _applies(group, record) or newest is None or newest.node == record.holder:
         return False
     is_forced = any(epoch >= newest.epoch for epoch in record.forced_epochs)
     return is_forced and name not in (newest.node, record.holder) and upstream != record.holder

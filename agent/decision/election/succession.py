@@ -11,7 +11,6 @@ from agent.decision.election import candidate
 from agent.decision.election.confirmed_writes import awaited_replicas
 from agent.decision.election.quorum import is_fresh
 from agent.decision.engine_contract import has_durable_data
-from agent.decision.group import Durability
 from agent.decision.lease import Position
 from agent.decision.records import guaranteed_standbys
 from agent.decision.replication import durability
@@ -255,7 +254,7 @@ def initial_sync_names(ctx: Context) -> tuple[str, ...] | None:
 
 def best_sync_names(ctx: Context) -> tuple[str, ...] | None:
     """Return the best synchronous standby for the local service as the primary, or None in `async`."""
-    if ctx.group.durability is not Durability.SYNC:
+    if not ctx.is_sync:
         return None
     group = durability.with_delayed_as_nosync(ctx.group, ctx.view.members)
     candidates = [
@@ -275,6 +274,7 @@ def best_sync_names(ctx: Context) -> tuple[str, ...] | None:
         and is_fresh(member, ctx.group.renew_s, ctx.now)
         and group.members[name].may_be_synchronous
         and not _is_ahead_of_local_service(ctx, member)
+        and not _needs_full_sync(ctx, member)
     ]
     return (min(candidates)[-1],) if candidates else durability.names_without_standby(group)
 
@@ -284,3 +284,12 @@ def _is_ahead_of_local_service(ctx: Context, member: MemberView) -> bool:
     position = ctx.view.service.position
     is_final = not ctx.view.service.receiving
     return is_final and position is not None and member.position is not None and member.position > position
+
+
+def _needs_full_sync(ctx: Context, member: MemberView) -> bool:
+    """Return whether a Redis replica could not continue the local stream. No reply should wait for its copy."""
+    service = ctx.view.service
+    if ctx.engine.survives_a_crash:
+        return False
+    timelines = {position.timeline for position in (member.position, service.position) if position is not None}
+    return member.is_reloaded or service.is_reloaded or len(timelines) != 1 or 0 in timelines

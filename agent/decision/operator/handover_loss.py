@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from agent.decision.context import Context
 from agent.decision.lease import LeaseState
+from agent.decision.replication import held_replies
 from agent.decision.safeguards import completed_stop
 from agent.decision.view import Intent, ServiceState
 from agent.toolkit.text import size_text
@@ -20,6 +21,9 @@ def at_takeover(ctx: Context) -> int | None:
     record = ctx.record
     assert record is not None
     if not ctx.engine.has_data or (record.protects_commits and ctx.view.node in (record.holder, *(record.sync_set or ()))):
+        return 0
+    is_compared = held_replies.has_complete_standby(ctx.group, record, ctx.view.members, ctx.now)
+    if record.holds_replies and is_compared and not ctx.is_holder_by_record and ctx.doubt_about_local_data(record) is None:
         return 0
     if record.state is LeaseState.VACATED and (record.heir, record.lost_bytes) == (ctx.view.node, 0):
         return 0

@@ -87,6 +87,8 @@ def _evaluate_pause(ctx: Context, intent: Intent) -> tuple[IntentOutcome, str] |
         return superseded
     if not ctx.record.paused or not ctx.is_watchdog_disarmed or may_unseal(ctx):
         return None
+    if ctx.view.service.sync_names and not ctx.is_sync and not ctx.engine.survives_a_crash:
+        return None  # replies are still held, and nothing would release them once the agent is stopped
     if ctx.state is not ServiceState.PRIMARY:
         state = state_text(ctx.group.engine, ctx.view.service, ctx.view.node)
         return IntentOutcome.DONE, f"the group is paused, but {state}. It is not restarted until you resume"

@@ -54,6 +54,8 @@ def _with_override(ctx: Context, record: LeaseRecord, order: Order) -> LeaseReco
     timeline = max((promotion.timeline for promotion in record.promotions), default=0)
     is_recovery = request.kind is OrderKind.RECOVER
     override = Override(record.epoch, request.node, timeline, position, is_recovery, order.copy_all, request.assume_down)
+    if record.complete_servers is not None:  # no other member may be promoted instead of the one that the operator has chosen
+        record = replace(record, complete_servers=None, sync_set=(), had_all=())
     return replace(record, overrides=(*record.overrides, override)[-MAX_OVERRIDES:], cause=order.summary)
 
 

@@ -397,3 +397,9 @@ def write_refusal(service: ServiceView, waiting: SyncWait | None) -> tuple[str, 
     if waiting is not None and (not service.write_refusal or service.refusal_cause == RefusalCause.STANDBY_FLUSH):
         return (RefusalCause.NO_STANDBY if waiting.is_indefinite else RefusalCause.STANDBY_SILENT).value, waiting.sentence
     return service.refusal_cause, service.write_refusal
+
+
+def waits_for_standby(member: MemberView | None) -> bool:
+    """Return whether the member reports that its writes wait for a synchronous standby."""
+    causes = (RefusalCause.STANDBY_SILENT, RefusalCause.NO_STANDBY, RefusalCause.STANDBY_FLUSH)
+    return member is not None and member.refusal_cause in causes

@@ -4,23 +4,24 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import functools
-import math
 import shutil
-import ssl
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
+import structlog
+
 from actions.base import ActionAbandoned, ActionError, CancellableWait, Guard
 from actions.instance_process import runs_old_binary
 from actions.redis import files
+from actions.redis.append_only import fill_gaps
 from actions.redis.certificates import CertificateRenewal
 from actions.redis.demotion import Demote, Successor, stay_ready
 from actions.redis.diverged_files import keep_files
 from actions.redis.files import HistoryEntry
-from actions.redis.instance import LOOPBACK, NO_UPSTREAM, Address, RedisInstance, Upstream
+from actions.redis.hold.control import CannotHold, HolderControl
+from actions.redis.instance import NO_UPSTREAM, Address, RedisInstance, Upstream
 from actions.redis.lifecycle import Fence, Seal, Start, StartAnew, StartFailed, Stop
 from actions.redis.process import find_server
 from actions.redis.replication import (
@@ -34,21 +35,20 @@ from actions.redis.replication import (
     try_record_entry,
 )
 from actions.redis.session import SpareSession, connected
-from agent.configuration.engine_section import redis_of
-from agent.configuration.model import Configuration
-from agent.configuration.redis_tls import redis_context
 from agent.decision.command import RejoinMode
-from agent.decision.lease import Position, Promotion
+from agent.decision.group import GroupSpec
+from agent.decision.lease import LeaseRecord, Position, Promotion
 from agent.decision.view import Inventory, RebuildProgress, ServiceState, ServiceView
 from agent.engines.contract import RuntimeChanges
-from agent.engines.instances import log_of, login_of, upstream_of
+from agent.engines.instances import upstream_of
+from agent.engines.redis.held_replies import HeldReplies
 from agent.engines.redis.inventory import DisabledByRun, read_inventory
 from agent.engines.redis.reader import RedisReader, server_of
 from agent.engines.redis.runtime_changes import read_changes, read_edits, reapply, record_start
+from agent.engines.redis.sync_upkeep import SyncUpkeep
 from agent.toolkit.polling import Polling
 from agent.toolkit.reloading_files import FileSignature, signature_of
 from agent.toolkit.restarting import repeat
-from agent.toolkit.system.redis_programs import find_server_program
 from agent.toolkit.threads import in_thread
 from agent.toolkit.waiting import cancel_and_wait
 from agent.watchdog.deadline import TargetKind
@@ -56,8 +56,8 @@ from checks.network import ProbeFailed, Reason
 from checks.redis.commands import Server, execute_once
 from checks.redis.facts import LinkFacts, RedisFacts, Role, parse_info
 
-MIN_MAX_LAG_S = 2
-"""The lowest min-replicas-max-lag. Redis counts whole seconds, and replicas acknowledge once a second."""
+log = structlog.get_logger()
+
 TIMELINE_QUERY_TIMEOUT_S = 0.5
 """How long to wait for another member's server to report the timeline of its replication ID."""
 LEADER_POLL_S = 0.5
@@ -101,6 +101,7 @@ class RedisAdapter:
         monitor_addresses: Mapping[str, Address],
         fence_budget_s: float,
         peer_key_file: Path | None = None,
+        holder: HolderControl | None = None,
     ) -> None:
         self._instance = instance
         self._upstreams = upstreams
@@ -109,12 +110,14 @@ class RedisAdapter:
         self._sync_source: SyncSource | None = None
         self._copying: Copy | None = None
         nodes = {(upstream.host, upstream.port): name for name, upstream in upstreams.items()}
-        self._reader = RedisReader(instance, nodes, self._resolve_timeline)
+        self._spare = SpareSession(instance.local)
+        self._held = HeldReplies(holder, self._spare)
+        self._sync_upkeep = SyncUpkeep(instance)
+        self._reader = RedisReader(instance, nodes, self._resolve_timeline, self._held)
         self._peer_key_file = peer_key_file
         self._inventory: Inventory | None = None
         self._disabled_commands: DisabledByRun = {}
         self._certificates = CertificateRenewal(instance)
-        self._spare = SpareSession(instance.local)
         self._inventory_due = asyncio.Event()
         self._config_files: tuple[Path, ...] = (instance.config_file,)
         self._config_signature: FileSignature | None = None
@@ -132,7 +135,7 @@ class RedisAdapter:
     # ------------------------------------------------------------------ status
 
     async def read(self, timeout_s: float) -> ServiceView:
-        view = await self._reader.read(timeout_s)
+        view = self._sync_upkeep.applied_to(await self._reader.read(timeout_s))
         is_responding = view.state in (ServiceState.PRIMARY, ServiceState.STANDBY)
         if is_responding != self._is_responding:
             self._is_responding = is_responding
@@ -147,12 +150,23 @@ class RedisAdapter:
         self._loops = [
             repeat(self._examine, "examine Redis", self._inventory_due),
             repeat(self._watch_files, "watch the files of Redis", interval_s=FILE_POLL_S),
+            repeat(self._held.prepare, "start the holder of replies", interval_s=FILE_POLL_S),
+            repeat(self._sync_upkeep.keep_append_only, "turn on the append-only file", interval_s=FILE_POLL_S),
         ]
+
+    def set_group(self, group: GroupSpec, record: LeaseRecord | None) -> None:
+        self._held.set_group(group)
+        self._sync_upkeep.set_group(group, record)
+
+    def crash_indicator_pid(self) -> int | None:
+        """Return the holder's pid, because the next poll replaces a holder that has exited."""
+        return self._held.holder_pid
 
     async def _examine(self) -> None:
         if self._is_responding:
             await stay_ready(self._instance, self._spare)
             await self.read_inventory()
+            await self._sync_upkeep.look_for_unix_clients()
 
     async def read_inventory(self) -> Inventory | None:
         inventory = await read_inventory(self._instance.local, self._peer_key_file, self._disabled_commands)
@@ -211,8 +225,15 @@ class RedisAdapter:
         try:
             await self._start(Start(self._instance), guard)
         except StartFailed as error:
+            with contextlib.suppress(ActionError, OSError):
+                if "append only file" in str(error) and await in_thread(fill_gaps, self._instance):
+                    log.warning(
+                        "service.repaired", node=self._instance.node, reason="filled the gaps that a full disk left in the append-only file"
+                    )
+                    return await self.start(guard)
             self._reader.start_error = str(error)
             raise
+        return None
 
     async def _start(self, action: Start, guard: Guard) -> None:
         was_running = await in_thread(find_server, self._instance.data_dir) is not None
@@ -239,7 +260,14 @@ class RedisAdapter:
     async def hand_over(self, successor: str, withdraw: Callable[[], Awaitable[None]], guard: Guard) -> Position | None:
         address = self._monitor_addresses[upstream_of(self._upstreams, successor)[1:]]
         before = (await self.read(self._instance.query_timeout_s)).position
-        offset = await Demote(self._instance, self._spare, Successor(successor, address), withdraw).apply(guard)
+
+        async def settle_and_withdraw() -> None:
+            await self._held.settle()
+            await withdraw()
+
+        async with self._held.changing_role():
+            offset = await Demote(self._instance, self._spare, Successor(successor, address), settle_and_withdraw).apply(guard)
+            await self._held.end_after_demotion()
         self._reader.final_position = None if before is None else replace(before, lsn=max(before.lsn, offset))
         return self._reader.final_position
 
@@ -335,10 +363,16 @@ class RedisAdapter:
     async def promote(
         self, sync_names: tuple[str, ...] | None, promotions: tuple[Promotion, ...], guard: Guard, *, may_start_alone: bool = False
     ) -> None:
-        del sync_names, may_start_alone  # Redis acknowledges a write before any replica has it
         before = await self._position() or Position(0, 0)
         action = Promote(self._instance, max([before.timeline, *(promotion.timeline for promotion in promotions)]) + 1)
-        await action.apply(guard)
+        async with self._held.changing_role():
+            try:
+                await self._held.wait_for(sync_names or ())
+            except CannotHold:
+                if not may_start_alone:
+                    raise
+                await self._held.wait_for(())
+            await action.apply(guard)
 
     async def disconnect_clients(self, older_than_s: float) -> int:
         """Disconnect all normal clients, because CLIENT KILL can select by age only from Redis 7.4 on. Subscribers and replicas stay."""
@@ -356,12 +390,13 @@ class RedisAdapter:
         """Do nothing. This is never called, because Redis does not keep all of its data in a crash."""
 
     async def set_sync_names(self, names: tuple[str, ...], guard: Guard) -> None:
-        del guard
-        if names:
-            raise ActionError("Redis does not support synchronous replication: it acknowledges a write before any replica has it")
+        await guard.step("set_sync_names")
+        guard.permit()
+        await self._held.wait_for(names)
 
     async def close(self) -> None:
         await cancel_and_wait(*self._loops)
+        self._held.close()
         await self._spare.close()
         await self._reader.close()
 
@@ -375,49 +410,3 @@ async def _gone_reason(server: Server, name: str, timeout_s: float) -> str:
     except (ValueError, KeyError):
         return ""
     return "" if role is Role.MASTER else f"{name} is no longer the primary"
-
-
-def redis_service(configuration: Configuration, group: str, node: str) -> RedisAdapter:
-    """Build the adapter of the instance that `node` runs for `group`."""
-    section = configuration.groups[group]
-    instance = redis_instance(configuration, group, node)
-    upstreams = {}
-    monitor_addresses = {}
-    for name in section.members:
-        if name != node:
-            monitor_addresses[name] = address_of(configuration, group, name, instance.local.tls)
-            upstreams[name] = Upstream(name, monitor_addresses[name].host, monitor_addresses[name].port)
-    return RedisAdapter(instance, upstreams, monitor_addresses, section.lease.fence_budget, configuration.api.peer_key_file)
-
-
-def redis_instance(configuration: Configuration, group: str, node: str) -> RedisInstance:
-    section = configuration.groups[group]
-    settings = redis_of(section, node)
-    log_file, program = _log_and_program(settings.data_dir, settings.bin_dir, settings.control)
-    return RedisInstance(
-        node=node,
-        data_dir=settings.data_dir,
-        config_file=settings.config_file,
-        local=Address(LOOPBACK, settings.port, login_of(settings.admin), settings.socket, redis_context(settings)),
-        log_file=log_file,
-        program=program,
-        os_user=settings.os_user,
-        replication=login_of(settings.replication),
-        min_replicas=settings.min_replicas_to_write,
-        min_replicas_max_lag_s=max(MIN_MAX_LAG_S, math.ceil(section.lease.ttl)),
-        start_timeout_s=settings.start_timeout,
-        stop_timeout_s=settings.stop_timeout,
-        rejoin_timeout_s=settings.rejoin_timeout,
-    )
-
-
-@functools.lru_cache
-def _log_and_program(data_dir: Path, bin_dir: Path | None, name: str | None) -> tuple[Path, str]:
-    """Look for these once, when the adapter is built, so that a job can describe the instance without a file call."""
-    return log_of(data_dir), find_server_program(bin_dir, name)
-
-
-def address_of(configuration: Configuration, group: str, name: str, tls: ssl.SSLContext | None) -> Address:
-    """Return a member's network address with the `monitor` login."""
-    member = redis_of(configuration.groups[group], name)
-    return Address(configuration.nodes[name].address, member.port, login_of(member.monitor), None, tls)

@@ -14,7 +14,7 @@ from agent.configuration.engine_section import redis_of
 from agent.configuration.model import Configuration
 from agent.configuration.sections.backups import Restic as ResticSection
 from agent.engines.backup_tool import BackupTool, Requirement, incomplete_warning
-from agent.engines.redis.adapter import redis_instance
+from agent.engines.redis.builder import redis_instance
 from agent.reporting.backup_status import BackupEntry, RepositoryStatus, TimeRange
 from agent.toolkit.threads import in_thread
 

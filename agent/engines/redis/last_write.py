@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-PING_BYTES = len(b"*1\r\n$4\r\nPING\r\n")
-"""Every write is longer. Two PINGs between two polls count as a write, which is the safe mistake."""
+from actions.redis.hold.ledger import PING_BYTES
 
 
 class LastWrite:
-    """Compares consecutive polls of one server."""
+    """Compares consecutive polls of one server. Two PINGs between two polls count as a write, which is the safe mistake."""
 
     def __init__(self) -> None:
         self._seen = ("", 0)

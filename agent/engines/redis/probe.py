@@ -5,9 +5,9 @@ from __future__ import annotations
 from agent.configuration.engine_section import redis_of
 from agent.configuration.model import Configuration
 from agent.configuration.redis_tls import redis_context
-from agent.engines.redis.adapter import address_of
+from agent.engines.redis.builder import address_of
 from agent.engines.redis.reader import server_of
-from checks.redis.commands import is_writable
+from checks.redis.commands import is_primary, is_writable
 
 
 class RedisProbe:
@@ -27,3 +27,8 @@ class RedisProbe:
         if node not in self._addresses:
             return None, f"{node} is not a member of group {self._group} in this node's configuration"
         return await is_writable(server_of(self._addresses[node]), timeout_s)
+
+    async def probe_role(self, node: str, timeout_s: float) -> tuple[bool | None, str]:
+        if node not in self._addresses:
+            return await self.probe_writable(node, timeout_s)
+        return await is_primary(server_of(self._addresses[node]), timeout_s)

@@ -27,6 +27,7 @@ from actions.redis.files import HistoryEntry, is_sealed, record_replica
 from actions.redis.instance import Address, RedisInstance
 from actions.redis.persistence import read_persistence
 from actions.redis.process import find_server, require_no_hidden_redis
+from actions.redis.session import SpareSession
 from agent.decision.findings import Source, fault
 from agent.decision.lease import Position
 from agent.decision.view import Branch, Replica, ServiceState, ServiceView
@@ -34,6 +35,7 @@ from agent.engines.local_server import DiskPoll, DiskStalled, LocalServer, Proce
 from agent.engines.overload import RESPONSE_LIMIT_S, SignsOfWork
 from agent.engines.redis.aof_position import AofTracker
 from agent.engines.redis.eligibility import AclProbe, FullSyncTracker, write_refusal
+from agent.engines.redis.held_replies import HeldReplies, run_of
 from agent.engines.redis.last_write import LastWrite
 from agent.engines.redis.replica_connections import ReplicaConnections
 from agent.toolkit.clients.redis_client import load_redis
@@ -87,8 +89,12 @@ class RedisReader:
         instance: RedisInstance,
         nodes: Mapping[tuple[str, int], str],
         resolve_timeline: Callable[[RedisFacts], Awaitable[HistoryEntry | None]],
+        held: HeldReplies | None = None,
     ) -> None:
         self._instance = instance
+        self._held = held or HeldReplies(None, SpareSession(instance.local))
+        self._sync_names: tuple[str, ...] = ()
+        self._is_cache = False
         self._nodes = nodes
         self._resolve_timeline = resolve_timeline
         self._clock = SystemClock()
@@ -130,15 +136,24 @@ class RedisReader:
     async def read(self, timeout_s: float) -> ServiceView:
         """Return the current status of the server."""
         await load_redis()  # even if the server is down, so that its start and promotion do not wait for the import
+        view = await self._read_with_hold(timeout_s)
+        if view.state is ServiceState.PRIMARY and self._sync_names and not view.sync_names:
+            view = await self._read_with_hold(timeout_s)  # it may have been demoted since INFO, which is no bypass of the sync set
+        self._sync_names = view.sync_names if view.state is ServiceState.PRIMARY else self._sync_names
+        findings = (*self._disk.findings, *view.findings)
+        return replace(view, is_append_only=self.files.is_append_only, is_cache=self._is_cache, findings=findings)
+
+    async def _read_with_hold(self, timeout_s: float) -> ServiceView:
+        changes = self._held.changes
         try:
-            view = await self._read(timeout_s)
+            view = await self._read(timeout_s, changes)
         except NoProcessAccess as error:
             view = ServiceView(ServiceState.UNKNOWN, sentence=str(error), unhealthy_reason=str(error))
         except DiskStalled as error:
             view = ServiceView(ServiceState.UNKNOWN, sentence=str(error), is_waiting_for_disk=True)
-        return replace(view, is_append_only=self.files.is_append_only, findings=(*self._disk.findings, *view.findings))
+        return view if view.state in (ServiceState.PRIMARY, ServiceState.STANDBY) else await self._held.applied_to(view, changes)
 
-    async def _read(self, timeout_s: float) -> ServiceView:
+    async def _read(self, timeout_s: float, changes: int) -> ServiceView:
         processes = await self.server.processes(timeout_s)
         if (process := processes.main) is None:
             return await self._read_stopped(processes, timeout_s)
@@ -178,16 +193,23 @@ class RedisReader:
         view = self._view_of(facts, files, members)
         peers = await self._replica_connections.peers(facts, timeout_s)
         unhealthy_reason = await self._acl_probe.denied_command(process, timeout_s) or sync_problem
-        cause, refusal = await write_refusal(self._connection.execute, facts, timeout_s, was_refusing=self._is_refusing, info_s=info_s)
-        self._is_refusing = bool(refusal)
-        return replace(
+        self._is_cache = facts.memory.limit_bytes > 0 and facts.memory.policy != "noeviction"
+        view = replace(
             view,
             replica_peers=peers,
             last_write_wall_s=self._last_received_wall_s(process, facts),
             unhealthy_reason=unhealthy_reason,
-            write_refusal=refusal,
-            refusal_cause=cause,
+            run_id=run_of(facts.run_id, is_continuous=facts.has_backlog or facts.role is Role.MASTER),
         )
+        return await self._with_write_refusal(await self._held.applied_to(view, changes), facts, timeout_s, info_s)
+
+    async def _with_write_refusal(self, view: ServiceView, facts: RedisFacts, timeout_s: float, info_s: float) -> ServiceView:
+        """The holder's pause is no refusal: the decision core reports the standby that it waits for."""
+        if self._held.is_waiting:
+            return view
+        cause, refusal = await write_refusal(self._connection.execute, facts, timeout_s, was_refusing=self._is_refusing, info_s=info_s)
+        self._is_refusing = bool(refusal) and not await self._held.is_pausing_writes()
+        return replace(view, write_refusal=refusal, refusal_cause=cause) if self._is_refusing else view
 
     def _last_received_wall_s(self, process: Process, facts: RedisFacts) -> float | None:
         """Return when this replica last received data from its primary, in whole seconds. Redis reports that only while the link is up."""
@@ -314,7 +336,7 @@ class RedisReader:
 
 def server_of(address: Address) -> Server:
     """Convert an action's address into the form that the Redis check's client takes."""
-    target = network_target(address.host, address.port, tls=address.tls is not None, db=0)
+    target = replace(network_target(address.host, address.port, tls=address.tls is not None, db=0), source=address.source)
     if address.socket is not None:
         target = Target(str(address), "", socket=str(address.socket))
     password = address.login.password

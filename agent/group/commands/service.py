@@ -28,6 +28,7 @@ from agent.decision.command import (
     StopReceiving,
     StopService,
 )
+from agent.decision.group import Durability
 from agent.decision.lease import Position
 from agent.decision.safeguards import CAUSE_SWITCHOVER
 from agent.decision.view import IntentKind, ServiceState
@@ -181,22 +182,29 @@ async def stop_receiving(context: ExecutorContext, command: StopReceiving) -> st
         if command.awaits_stream_end and not await cast("PreparesPromotion", service).wait_for_stream_end():
             return "still receiving the primary's last WAL"
         position = await service.stop_receiving(context.unrestricted_guard(command, entry_id))
-        context.runtime_state.stopped_for_epoch = command.epoch
+        context.runtime_state.stopped_for_epoch = context.runtime_state.last_final_epoch = command.epoch
         context.runtime_state.stopped_at = position
     return f"stopped replication{_position_suffix(context, position)} for the election in epoch {command.epoch}"
 
 
-async def _retract_final_position(context: ExecutorContext) -> None:
-    """Publish that this replica's position is no longer final, before it can confirm writes that an election would then overlook."""
-    if context.runtime_state.group.keeps_confirmed_writes:
-        context.runtime_state.service = replace(context.runtime_state.service, stopped_for_epoch=None)
+async def _retract_final_position(context: ExecutorContext, epoch: int) -> None:
+    """Publish that this Redis's position is no longer final, before it can confirm writes that an election would then overlook."""
+    runtime_state = context.runtime_state
+    stored = None if runtime_state.reading is None else runtime_state.reading.members.get(runtime_state.node)
+    may_be_stored = epoch in (runtime_state.last_final_epoch, None if stored is None else stored.stopped_for_epoch)
+    is_sync = runtime_state.group.durability is Durability.SYNC or (
+        runtime_state.last_record and runtime_state.last_record.complete_servers
+    )
+    if runtime_state.group.keeps_confirmed_writes or (runtime_state.group.engine == "redis" and is_sync and may_be_stored):
+        runtime_state.service = replace(runtime_state.service, stopped_for_epoch=None)
         await context.publish()
+        runtime_state.last_final_epoch = None
 
 
 async def follow(context: ExecutorContext, command: FollowLeader) -> str:
     async with _journaled(context, command) as entry_id:
         context.runtime_state.stopped_for_epoch = None
-        await _retract_final_position(context)
+        await _retract_final_position(context, command.epoch)
         await _note_joined(context, command.epoch)
         guard = replace(context.unrestricted_guard(command, entry_id), wait=context.leader_wait)
         try:
@@ -225,6 +233,7 @@ async def prepare_promotion(context: ExecutorContext, command: PreparePromotion)
 async def rejoin(context: ExecutorContext, command: RejoinService) -> str:
     async with _journaled(context, command) as entry_id:
         context.runtime_state.stopped_for_epoch = None
+        await _retract_final_position(context, command.epoch)
         if not command.order:
             await _note_joined(context, command.epoch)
         service = context.require_service()

@@ -18,6 +18,7 @@ from agent.configuration.model import Group
 from agent.configuration.sections.drills import Drills
 from agent.coordination.history import LEADER_CHANGES, HistoryEntry, HistoryReason
 from agent.decision.command import IntentOutcome
+from agent.decision.group import Durability
 from agent.decision.view import IntentKind
 from agent.engines.contract import HasOwnTarget
 from agent.jobs.contract import JobContext, JobFailed, JobKind, JobRefused, JobUndecided, Plan
@@ -102,7 +103,7 @@ class FailoverDrill(JobKind[Parameters, Results]):
         steps = self._steps(group, group.leader)
         results = Results(
             rto_objective_s=section.objectives.failover.rto,
-            rpo_objective_s=section.objectives.failover.rpo_s(section.replication),
+            rpo_objective_s=section.objectives.failover.rpo_s(Durability(group.durability)),
             old_leader=group.leader,
             epoch=group.epoch or 0,
             version=next((member.agent_version for member in group.members if member.agent_version), ""),

@@ -19,8 +19,8 @@ from actions.redis.restore_choice import Search, Source
 from actions.redis.snapshots import Entry, Snapshot
 from actions.redis.stage import FINISHED_COPIES, Stage
 from actions.relocation import delete
-from agent.engines.redis.adapter import redis_instance
 from agent.engines.redis.backups import restic_of
+from agent.engines.redis.builder import redis_instance
 from agent.jobs.backups.redis import STEP_TIMEOUT_S, WAIT_S, take_snapshot
 from agent.jobs.contract import JobContext, JobFailed, JobRefused, Plan
 from agent.jobs.record import Placement, Step

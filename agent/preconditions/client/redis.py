@@ -7,7 +7,7 @@ from dataclasses import replace
 from agent.configuration.engine_section import redis_of
 from agent.configuration.redis_tls import redis_context
 from agent.configuration.sections.client import Client
-from agent.engines.redis.adapter import address_of
+from agent.engines.redis.builder import address_of
 from agent.engines.redis.reader import server_of
 from agent.preconditions.client.connection import TIMEOUT_S, Answer, Connection, Host
 from agent.preconditions.definition import Context

@@ -108,7 +108,7 @@ def synchronous_candidate(context: Context) -> Iterator[Observation]:
     """In `sync`, `nosync` leaves a member that can be the synchronous standby."""
     for name, group in context.configuration.groups.items():
         eligible = [node for node, candidacy in group.candidacies.items() if candidacy.may_be_synchronous]
-        if group.replication is Durability.SYNC and len(eligible) < 2 and any(member.nosync for member in group.members.values()):
+        if group.durability is Durability.SYNC and len(eligible) < 2 and any(member.nosync for member in group.members.values()):
             when = f" while {eligible[0]} is the primary" if eligible else ""
             yield failed(name, f"nosync leaves no synchronous standby{when}", group=name)
 

@@ -16,7 +16,7 @@ from agent.configuration.engine_section import redis_of
 from agent.configuration.redis_tls import redis_context
 from agent.decision.severity import Severity
 from agent.engines.instances import login_of
-from agent.engines.redis.adapter import address_of
+from agent.engines.redis.builder import address_of
 from agent.engines.redis.reader import server_of
 from agent.preconditions.definition import Context, Observation, Scope, precondition
 from agent.preconditions.local_redis import local_redis

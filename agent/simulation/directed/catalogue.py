@@ -18,6 +18,7 @@ from agent.simulation.directed import (
     failsafe,
     fences,
     handovers,
+    held_replies,
     lease,
     lost_writes,
     old_commits,
@@ -70,6 +71,7 @@ _MODULES = (
     old_commits,
     lost_writes,
     stuck_shutdowns,
+    held_replies,
 )
 SCHEDULES = tuple(value for module in _MODULES for value in vars(module).values() if isinstance(value, DirectedSchedule))
 BY_NAME = {directed.name: directed for directed in SCHEDULES}

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
+from agent.decision.group import Durability
 from agent.decision.lease import LeaseState
 from agent.decision.view import IntentKind
 from agent.simulation.consul import Interception, Request
@@ -120,7 +121,8 @@ def only_a_slow_replica_has_the_last_writes(scenario: Scenario) -> Script:
 
 def _sync_plan(seed: int) -> Plan:
     base = redis_plan(seed, appends=False, saves_every_s=2.0, max_lag_bytes=1000)
-    return replace(base, spec=replace(base.spec, keeps_confirmed_writes=True))
+    spec = replace(base.spec, durability=Durability.SYNC, keeps_confirmed_writes=True)
+    return replace(base, spec=spec, cannot_hold=tuple(spec.members))
 
 
 @directed("redis-confirmer-is-lost", plan=_sync_plan)

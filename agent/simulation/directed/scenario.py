@@ -77,7 +77,8 @@ class Scenario:
         record = self.record
         if record is None or not self.world.is_healthy():
             return False
-        return self.world.plan.spec.durability is not Durability.SYNC or bool(record.sync_set)
+        plan = self.world.plan
+        return plan.spec.durability is not Durability.SYNC or record.holder in plan.cannot_hold or bool(record.sync_set)
 
     def wait_for_renewal(self) -> Script:
         """Wait until the next renewal has committed and its response has arrived."""

@@ -203,7 +203,7 @@ def _with_rare_saves(seed: int) -> Plan:
 def _with_appendonly(seed: int) -> Plan:
     """Return a plan in `async`, because `sync` promotes no member while a replica is down."""
     plan = with_engine(_three_site_plan(45.0, ASYNC)(seed), EngineName.REDIS)
-    return replace(plan, spec=replace(plan.spec, keeps_confirmed_writes=False), appends=True, runs_everywhere=False)
+    return replace(plan, spec=replace(plan.spec, keeps_confirmed_writes=False, durability=ASYNC), appends=True, runs_everywhere=False)
 
 
 ASYNC = Durability.ASYNC

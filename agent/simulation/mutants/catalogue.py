@@ -24,6 +24,7 @@ from agent.simulation.mutants import (
     fences,
     forced,
     handovers,
+    held_replies,
     lease,
     lost_writes,
     old_commits,
@@ -73,6 +74,7 @@ _MODULES = (
     old_commits,
     lost_writes,
     stuck_shutdowns,
+    held_replies,
 )
 MUTANTS = tuple(value for module in _MODULES for value in vars(module).values() if isinstance(value, Mutant))
 BY_NAME = {mutant.name: mutant for mutant in MUTANTS}

@@ -15,7 +15,7 @@ PROGRESS = "progress-after-heal"
 
 
 def without_retraction() -> Patch:
-    async def do_nothing(_: ExecutorContext) -> None:
+    async def do_nothing(_context: ExecutorContext, _epoch: int) -> None:
         pass
 
     return patch_everywhere(service_commands._retract_final_position, do_nothing)

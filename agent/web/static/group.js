@@ -117,9 +117,11 @@ function safeguards(group) {
   const { failsafe, fences } = group;
   const failsafeNote = failsafe.active ? ` in failsafe mode (${failsafe.promises} acknowledgements, ${failsafe.needed} required)` : "";
   const kernelNote = fences.kernel_problem ? ` (no kernel fence: ${fences.kernel_problem})` : "";
+  const syncSet = group.sync_set === null ? "" : `sync set: ${group.sync_set.join(", ") || "empty"}`;
+  const notes = [syncSet, group.durability_note].filter(Boolean).join("; ");
   return [
     group.lease_remaining_s === null ? "this node does not hold the lease" : `this node holds the lease${failsafeNote}`,
-    `${group.durability}${group.sync_set === null ? "" : ` (sync set: ${group.sync_set.join(", ") || "empty"})`}`,
+    notes ? `${group.durability} (${notes})` : group.durability,
     `failover votes ${group.votes.filter((vote) => vote.counts).length} of ${group.votes_needed ?? "–"} required`,
     `fencing ${fences.standing.join(", ") || "none"}${kernelNote}`,
     ...(failsafe.absence ? [`failsafe mode unavailable (${failsafe.absence})`] : []),

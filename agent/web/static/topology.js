@@ -46,7 +46,6 @@ function problemOf(member, writes) {
 
 function titleOf(member, group, isSync) {
   if (member.role !== "standby" || group.engine === "service") return member.role;
-  if (group.engine === "redis" && group.durability === "sync") return "replica";
   return `${isSync ? "sync" : "async"} ${["redis", "sentinel"].includes(group.engine) ? "replica" : "standby"}`;
 }
 

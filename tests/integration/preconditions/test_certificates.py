@@ -13,7 +13,7 @@ import yaml
 from agent.configuration.loader import parse
 from agent.demo.throwaway_postgres import free_port
 from agent.engines.postgres.adapter import postgres_service
-from agent.engines.redis.adapter import redis_service
+from agent.engines.redis.builder import redis_service
 from agent.preconditions import testing
 from agent.preconditions.definition import Context, Precondition
 from agent.preconditions.definitions.certificate_files import certificate_files

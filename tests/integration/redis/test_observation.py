@@ -15,7 +15,7 @@ from actions.redis.replication import Copy, Promote
 from agent.configuration.loader import parse
 from agent.decision.view import ServiceState
 from agent.engines.overload import PROGRESS_VALID_S
-from agent.engines.redis.adapter import redis_service
+from agent.engines.redis.builder import redis_service
 from agent.toolkit.waiting import cancel_and_wait
 from checks.redis.client import Login, network_target
 from checks.redis.commands import PROBE_KEY, Server, is_writable

@@ -12,7 +12,8 @@ from actions.redis.files import HistoryEntry
 from actions.redis.instance import NO_UPSTREAM, Upstream
 from agent.configuration.loader import parse
 from agent.decision.view import ServiceState
-from agent.engines.redis.adapter import RedisAdapter, SyncSource, redis_service
+from agent.engines.redis.adapter import RedisAdapter, SyncSource
+from agent.engines.redis.builder import redis_service
 from checks.redis.facts import LinkFacts
 from tests.guards import GUARD
 

@@ -1,0 +1,229 @@
+"""Directed schedules for Redis in `sync`, whose replies are held until the synchronous standby has the writes before them."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from functools import partial
+
+from agent.decision.view import IntentKind
+from agent.simulation.consul import Interception, Request
+from agent.simulation.directed.redis import PROGRESS_AFTER_HEAL, expect_saved_writes
+from agent.simulation.directed.scenario import Scenario, Script, writes_heartbeat, writes_lease
+from agent.simulation.directed.schedule import default_plan, directed
+from agent.simulation.host import Host
+from agent.simulation.plan import Plan
+
+
+def held_plan(seed: int, *, appends: bool = True, **changes: object) -> Plan:
+    plan = default_plan(60.0, engine="redis", max_lag_bytes=1000, **changes)(seed)
+    return replace(plan, appends=appends, saves_every_s=None if appends else 2.0)
+
+
+def _acknowledged(scenario: Scenario) -> set[int]:
+    return set(scenario.world.invariants.writes.acknowledged)
+
+
+def _leave_the_third_behind(scenario: Scenario, duration_s: float = 1.5) -> Script:
+    yield from scenario.wait_until_stable()
+    holder, _, third = scenario.hosts_by_role()
+    scenario.partition(holder.name, [third.name])
+    yield duration_s
+
+
+def _reconnect_all(scenario: Scenario) -> None:
+    for host in scenario.world.members:
+        scenario.reconnect(host.name, scenario.world.hosts)
+
+
+@directed("held-cut-off", plan=held_plan)
+def primary_is_cut_off(scenario: Scenario) -> Script:
+    """The primary is cut off from everything but its clients, and another member takes over with every acknowledged write."""
+    yield from scenario.wait_until_stable()
+    holder, _, _ = scenario.hosts_by_role()
+    scenario.isolate(holder)
+    yield from scenario.expect_other_primary(holder, "no member took over", within_s=10.0)
+    yield from scenario.wait_until(lambda: not holder.database.is_serving)
+    yield from expect_saved_writes(scenario, _acknowledged(scenario))
+
+
+@directed("held-third-is-ahead", plan=held_plan)
+def third_member_is_ahead(scenario: Scenario) -> Script:
+    """The other replica has more than the synchronous standby when the primary crashes. It is promoted, so that neither needs a copy."""
+    yield from scenario.wait_until_stable()
+    holder, standby, third = scenario.hosts_by_role()
+    scenario.partition(holder.name, [standby.name])
+    yield from scenario.wait_until(lambda: third.database.lsn > standby.database.lsn)
+    holder.kill_service("it was out of memory")
+    yield from scenario.wait_until(lambda: third.database.is_serving, 3.0)
+    scenario.expect(third.database.is_serving, PROGRESS_AFTER_HEAL, "the member with the most data was not promoted")
+
+
+@directed("held-standby-is-lost", plan=held_plan)
+def standby_is_out_of_reach(scenario: Scenario) -> Script:
+    """The primary crashes and loses its file, and the synchronous standby, which alone has the last writes, is cut off for 20 s."""
+    yield from _leave_the_third_behind(scenario)
+    holder, standby, third = scenario.hosts_by_role()
+    scenario.isolate(standby)
+    writes = _acknowledged(scenario)
+    holder.power_off()
+    yield 0.5
+    holder.power_on()
+    scenario.reconnect(holder.name, [third.name])
+    yield 20.0
+    _reconnect_all(scenario)
+    yield from expect_saved_writes(scenario, writes)
+
+
+@directed("held-standby-forgets", plan=partial(held_plan, appends=False))
+def standby_restarts_from_its_dump(scenario: Scenario) -> Script:
+    """The synchronous standby restarts from an old dump, just when the primary is cut off."""
+    yield from _leave_the_third_behind(scenario)
+    holder, standby, _ = scenario.hosts_by_role()
+    yield from scenario.wait_until(lambda: 1.0 < scenario.world.now_s % 2.0 < 1.5)
+    scenario.isolate(holder)
+    standby.kill_service("it was out of memory")
+    writes = _acknowledged(scenario)
+    yield 15.0
+    _reconnect_all(scenario)
+    yield from expect_saved_writes(scenario, writes)
+
+
+@directed("held-standby-returns-behind", plan=partial(held_plan, appends=False))
+def restarted_standby_has_not_caught_up(scenario: Scenario) -> Script:
+    """The synchronous standby restarts from an old dump and reconnects, but has received nothing when the primary is cut off."""
+    yield from _leave_the_third_behind(scenario)
+    holder, standby, _ = scenario.hosts_by_role()
+    yield from scenario.wait_until(lambda: 1.0 < scenario.world.now_s % 2.0 < 1.5)
+    standby.database.is_starved = True
+    standby.kill_service("it was out of memory")
+    yield from scenario.wait_until(lambda: standby.database.receiving, 2.0)
+    yield 0.8
+    scenario.isolate(holder)
+    yield 15.0
+    standby.database.is_starved = False
+
+
+@directed("held-standby-reports-late", plan=held_plan)
+def standby_is_slow_to_report(scenario: Scenario) -> Script:
+    """The primary crashes. The other replica has what the standby's last heartbeat shows, and the next ones are delayed."""
+    yield from scenario.wait_until_stable()
+    holder, standby, third = scenario.hosts_by_role()
+    scenario.intercept(lambda request: writes_heartbeat(request, standby), Interception(is_dropped=True), times=4)
+    yield 0.3
+    scenario.partition(holder.name, [third.name])
+    standby.kill_agent(restart_s=2.0)
+    yield 0.4
+    holder.kill_service("it was out of memory")
+    yield 10.0
+
+
+@directed("held-both-crash", plan=held_plan)
+def primary_and_standby_crash(scenario: Scenario) -> Script:
+    """The primary and its standby crash together. The other replica lacks the last writes, but has passed the recorded position."""
+    yield from scenario.wait_until_stable()
+    holder, standby, third = scenario.hosts_by_role()
+    holder.kill_agent(restart_s=2.0)
+    yield 1.0
+    scenario.partition(holder.name, [third.name])
+    yield 0.5
+    writes = _acknowledged(scenario)
+    standby.kill_service("it was out of memory")
+    holder.kill_service("it was out of memory")
+    scenario.reconnect(holder.name, [third.name])
+    yield from expect_saved_writes(scenario, writes)
+
+
+@directed("held-forced-takeover", plan=partial(held_plan, patience_s=3.0))
+def standby_misses_a_forced_takeover(scenario: Scenario) -> Script:
+    """Another replica could take the lease by force. The standby would not see that, return to the old primary and confirm more writes."""
+    first, second, third = scenario.world.members
+    scenario.partition(second.name, [first.name])
+    yield from scenario.wait_until(lambda: scenario.record is not None and scenario.record.sync_set == (third.name,))
+    scenario.reconnect(second.name, [first.name])
+    yield from scenario.wait_until_stable()
+    holder, standby, other = scenario.hosts_by_role()
+    holder.refuses_to_stop = holder.is_out_of_reach = True
+
+    def hide_the_takeover() -> None:
+        scenario.partition_from_consul(holder)
+        scenario.partition_from_consul(standby)
+
+    scenario.intercept(lambda request: writes_lease(request, other), Interception(delay_s=0.05), hide_the_takeover)
+    yield from scenario.wait_until(lambda: scenario.record is not None and scenario.record.holder != holder.name, 30.0)
+    yield 8.0
+    holder.refuses_to_stop = holder.is_out_of_reach = False
+    _reconnect_all(scenario)
+    yield from scenario.expect_primary("no member was promoted")
+
+
+@directed("held-final-position-is-outdated", plan=held_plan)
+def standby_confirms_after_its_final_position(scenario: Scenario) -> Script:
+    """A suspended primary continues after the replicas have reported their final positions, and crashes. Later heartbeats are lost."""
+    yield from scenario.wait_until_stable()
+    holder, standby, third = scenario.hosts_by_role()
+    is_cut_off = [True]
+
+    def is_takeover(request: Request) -> bool:
+        return is_cut_off[0] and any(writes_lease(request, host) for host in (standby, third))
+
+    scenario.intercept(is_takeover, Interception(is_dropped=True), times=99)
+    scenario.isolate(holder)
+    yield from scenario.wait_until(lambda: all(host.database.upstream is None for host in (standby, third)))
+    yield 0.5
+    scenario.at_step("FollowLeader", "follow", lambda host: scenario.partition_from_consul(host) if host is standby else None)
+    scenario.reconnect(holder.name, [standby.name, *scenario.world.consul.servers])
+    yield from scenario.wait_until(lambda: holder.serves_clients and holder.database.acknowledged_lsn > third.database.lsn)
+    is_cut_off[0] = False
+    holder.kill_service("it crashed")
+    yield 8.0
+
+
+@directed("held-successor-is-cut-off", plan=held_plan)
+def successor_leads_without_a_renewal(scenario: Scenario) -> Script:
+    """After a switchover, the new primary acknowledges writes but cannot renew. The former one, which had every write, lacks them."""
+    yield from scenario.wait_until_stable()
+    holder, standby, third = scenario.hosts_by_role()
+    end_s = scenario.world.now_s + 10.0
+
+    def cut_off_the_former_primary(host: Host) -> None:
+        if scenario.world.now_s < end_s:
+            scenario.partition(host.name, [holder.name])
+
+    def is_renewal(request: Request) -> bool:
+        return scenario.world.now_s < end_s and standby.database.is_writable and writes_lease(request, standby)
+
+    scenario.at_step("PromoteService", "promote", cut_off_the_former_primary)
+    scenario.intercept(is_renewal, Interception(is_dropped=True), times=99)
+    scenario.submit_request(IntentKind.SWITCHOVER, standby.name)
+    yield from scenario.wait_until(lambda: standby.database.acknowledged_lsn > holder.database.lsn)
+    scenario.isolate(standby)
+    third.kill_service("it was out of memory")
+    yield 15.0
+
+
+@directed("held-strict-wait", plan=partial(held_plan, is_strict=True, keeps_confirmed_writes=True, patience_s=3.0))
+def strict_primary_has_no_standby(scenario: Scenario) -> Script:
+    """In strict mode, both replicas receive nothing for 15 s. Nothing is acknowledged, and no voter takes the primary for hung."""
+    yield from scenario.wait_until_stable()
+    holder, standby, third = scenario.hosts_by_role()
+    standby.database.is_starved = third.database.is_starved = True
+    yield from scenario.wait_until(lambda: scenario.has_voted_down(standby.name) or scenario.has_voted_down(third.name), 15.0)
+    has_votes = scenario.has_voted_down(standby.name) or scenario.has_voted_down(third.name)
+    scenario.expect(not has_votes, PROGRESS_AFTER_HEAL, "a voter took the waiting primary for hung")
+    scenario.expect(holder.database.acknowledged_lsn <= standby.database.lsn, "no-acknowledged-loss", "a write was acknowledged alone")
+    standby.database.is_starved = third.database.is_starved = False
+
+
+@directed("held-pause", plan=held_plan)
+def pause_releases_the_replies(scenario: Scenario) -> Script:
+    """In a pause, the operator stops the leader's agent and the standby. No reply is held that nothing could release."""
+    yield from scenario.wait_until_stable()
+    holder, standby, _ = scenario.hosts_by_role()
+    scenario.submit_request(IntentKind.PAUSE)
+    yield 3.0
+    holder.kill_agent(restart_s=10.0)
+    standby.kill_service("the operator stopped it")
+    yield 5.0
+    scenario.expect(
+        holder.database.acknowledged_lsn == holder.database.lsn and not holder.database.sync_names, PROGRESS_AFTER_HEAL, "replies are held"
+    )

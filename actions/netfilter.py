@@ -234,16 +234,7 @@ def not_tcp() -> bytes:
 
 def source_port_not_in_set(name: str) -> bytes:
     """Match if the source port is not an unexpired element of the set. The packet must be known to be TCP."""
-    return _payload(2, 0, 2) + _not_in_set(name)
-
-
-def set_lacks(name: str, port: int) -> bytes:
-    """Match any packet while `port` is not an unexpired element of the set."""
-    return _expression("immediate", _u32(1, 1), _nested(2, pack_attribute(1, struct.pack(">H", port)))) + _not_in_set(name)
-
-
-def _not_in_set(name: str) -> bytes:
-    return _expression("lookup", _text(1, name), _u32(2, 1), _u32(5, 1))
+    return _payload(2, 0, 2) + _expression("lookup", _text(1, name), _u32(2, 1), _u32(5, 1))
 
 
 def tcp_connection(source: bytes, destination: bytes, ports: bytes) -> bytes:
@@ -256,7 +247,8 @@ def tcp_connection(source: bytes, destination: bytes, ports: bytes) -> bytes:
 
 def tcp_flag(flag: int) -> bytes:
     """Match TCP packets that have this flag."""
-    return _payload(2, 13, 1) + _bitwise(bytes([flag]), bytes(1)) + _compare(bytes([flag]))
+    mask = _nested(4, pack_attribute(1, bytes([flag]))) + _nested(5, pack_attribute(1, bytes(1)))
+    return _payload(2, 13, 1) + _expression("bitwise", _u32(1, 1), _u32(2, 1), _u32(3, 1), mask) + _compare(bytes([flag]))
 
 
 def tcp_without_data() -> Iterator[bytes]:
@@ -269,18 +261,13 @@ def tcp_without_data() -> Iterator[bytes]:
 
 def open_socket() -> bytes:
     """Match packets from a socket that some process still has open. Only such a socket has a user ID."""
-    return _meta(10)
-
-
-def _bitwise(mask: bytes, xor: bytes) -> bytes:
-    operands = _nested(4, pack_attribute(1, mask)) + _nested(5, pack_attribute(1, xor))
-    return _expression("bitwise", _u32(1, 1), _u32(2, 1), _u32(3, len(mask)), operands)
+    return _meta(10) + _compare(b"\xff" * 4, equal=False)
 
 
 def turn_into_reset() -> bytes:
-    """Replace the flags of a TCP packet by RST and ACK. Its receiver ends the connection, and ignores the data."""
-    write = _expression("payload", _u32(5, 1), _u32(2, 2), _u32(3, 12), _u32(4, 2), _u32(6, 1), _u32(7, 16))
-    return _payload(2, 12, 2) + _bitwise(b"\xff\0", bytes([0, RST | TCP_ACK])) + write
+    """Replace the flags of a TCP packet by RST and ACK, so that its receiver ignores the data. The rule ends here if the kernel refuses."""
+    write = _expression("payload", _u32(5, 1), _u32(2, 2), _u32(3, 13), _u32(4, 1), _u32(6, 1), _u32(7, 16))
+    return _expression("immediate", _u32(1, 1), _nested(2, pack_attribute(1, bytes([RST | TCP_ACK])))) + write
 
 
 def queue(number: int) -> bytes:

@@ -2,7 +2,7 @@
 
     python -m tests.lab run SCENARIO.yaml [--output json] [--keep] [--untimed] [--scale N]
     python -m tests.lab repeat N SCENARIO.yaml...
-    python -m tests.lab soak --minutes N --seed S [--mode async|sync|strict] [--short-lease] [--untimed] [--harmless]
+    python -m tests.lab soak --minutes N --seed S [--engine redis] [--mode async|sync|strict] [--short-lease] [--untimed] [--harmless]
     python -m tests.lab fences --runs N
 
 Each takes `--coordinator`. `--untimed` does not check durations, for use on a busy machine.
@@ -63,6 +63,7 @@ def main() -> int:
     soak_parser.add_argument("--minutes", type=float, required=True)
     soak_parser.add_argument("--seed", type=int, default=1)
     soak_parser.add_argument("--mode", type=soak.Mode, choices=list(soak.Mode), default=soak.Mode.SYNC, help="the group's durability")
+    soak_parser.add_argument("--engine", choices=("postgres", "redis"), default="postgres")
     soak_parser.add_argument("--short-lease", action="store_true", help="use a ttl of 2 s, which gives more rounds, and a VIP")
     soak_parser.add_argument("--untimed", action="store_true", help="for a busy machine: wait longer for the lab")
     soak_parser.add_argument("--output", choices=("text", "json"), default="text")
@@ -183,6 +184,7 @@ def run_soak(arguments: argparse.Namespace) -> int:
         short_lease=arguments.short_lease,
         untimed=arguments.untimed,
         coordinator=arguments.coordinator,
+        engine=arguments.engine,
     )
     with contextlib.suppress(BrokenPipeError):
         print(json.dumps(asdict(report)) if arguments.output == "json" else soak.format_report(report), flush=True)

@@ -380,7 +380,7 @@ class Lab:
             return False
         scenario = self.scenario
         has_standby = any(name != holder.name and name in scenario.coordinator_cluster_of(holder.name) for name in scenario.members)
-        return self.observer.sync_set != () or scenario.engine != "postgres" or not has_standby
+        return self.observer.sync_set != () or not has_standby
 
     def has_recovered(self, since_ns: int) -> bool:
         """Return whether the group is healthy and has acknowledged a write that was sent after `since_ns`."""

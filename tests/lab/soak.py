@@ -31,6 +31,7 @@ from tests.lab.measurement import measures
 from tests.lab.measurement.polling_connection import now_ns
 from tests.lab.measurement.postgres_client import SAMPLE_SQL, WRITE_ACCEPTED
 from tests.lab.measurement.processes import TimelineEntry
+from tests.lab.measurement.redis_client import SAMPLE
 from tests.lab.network import LabFailed
 from tests.lab.runner import build_timeline, read_lost_rows
 from tests.lab.scenario import UNTIMED_TTL_S, Scenario, parse
@@ -45,6 +46,8 @@ workload: {every: 20ms, through: leader}
 """
 SHORT_LEASE = {"lease": {"ttl": f"{TTL_S}s", "renew": "400ms", "fence_budget": "300ms"}, "vip": "192.0.2.100/24"}
 """The rounds are drawn for this lease, and stretched for the default one."""
+REDIS_DEFAULTS = {"save": "3600 1 300 100 60 10000", "repl-diskless-sync-delay": 5}
+"""Redis's own values of the settings that the lab otherwise changes."""
 MIN_OUTAGE_S = 0.5
 """A shorter gap between acknowledged writes is not an outage, because a single commit can take that long in a loaded lab."""
 RECOVERY_TIMEOUT_S = 90.0
@@ -79,6 +82,7 @@ class Report:
     seed: int
     mode: Mode = Mode.SYNC
     short_lease: bool = False
+    engine: str = "postgres"
     seconds: float = 0.0
     rounds: int = 0
     faults: dict[str, int] = field(default_factory=dict)
@@ -133,10 +137,10 @@ class Soak:
             self._run_rounds(seconds, frozen_hosts=True)
             return
         self._recording = Recording(self._lab)
-        with contextlib.closing(self._recording.client) as client:
+        with contextlib.closing(self._recording):
             self._recording.start()
             self._run_rounds(seconds, frozen_hosts=False)
-            client.stop()
+            self._recording.client.stop()
         self._check_client_history(self._recording)
 
     def _check_client_history(self, recording: Recording) -> None:
@@ -151,6 +155,8 @@ class Soak:
         self._began_ns = now_ns()  # the startup does not count
         end_ns = self._began_ns + int(seconds * 1e9)
         while now_ns() < end_ns and self._report.ok:
+            if self._recording is not None:
+                self._recording.start_local_clients()
             soak_round = draw_round(self._report.seed, self._report.rounds + 1, frozen_hosts=frozen_hosts)
             self._run_round(soak_round if self._report.short_lease else soak_round.stretched(UNTIMED_TTL_S / TTL_S))
             self._report.rounds += 1
@@ -271,13 +277,17 @@ class Soak:
         (logs / "timeline.txt").write_text("".join(lines), encoding="utf-8")
         (logs / "last_words.txt").write_text(self._lab.log_tails(), encoding="utf-8")
         if self._last_round is not None:
-            (logs / "last_round.yaml").write_text(as_scenario(self._last_round, self._report.mode), encoding="utf-8")
+            (logs / "last_round.yaml").write_text(as_scenario(self._last_round, self._report.mode, self._report.engine), encoding="utf-8")
         self._report.logs = str(logs)
         (logs / "report.json").write_text(json.dumps(asdict(self._report), indent=1), encoding="utf-8")
 
 
 def serves_new_clients(lab: Lab) -> bool:
     """Return whether every member answers a new connection from the client's host, and exactly one of them commits a write on it."""
+    if lab.scenario.engine == "redis":
+        ask = ("timeout", "5", "redis-cli", "-h")
+        codes = [lab.client.host.run((*ask, host.address, "INCR", SAMPLE)).stdout.partition(" ")[0].strip() for host in lab.members()]
+        return sum(code.isdigit() for code in codes) == 1 and codes.count("READONLY") == len(codes) - 1
     answers = [host.psql_from(lab.client.host, SAMPLE_SQL) for host in lab.members()]
     return None not in answers and answers.count(WRITE_ACCEPTED.decode()) == 1
 
@@ -293,14 +303,16 @@ def run(
     short_lease: bool = False,
     untimed: bool = False,
     coordinator: str | None = None,
+    engine: str = "postgres",
 ) -> Report:
     """Run a soak test and return its report. Raise LabFailed if the lab itself fails.
 
     The logs are saved in `logs`. If that is None, they are saved only after a failure, in a new directory. `untimed` is for a
     busy machine: it lengthens the lab's waits.
     """
-    report = Report(seed, mode, short_lease)
-    with Lab(soak_scenario(mode, short_lease=short_lease), on_progress, coordinator=coordinator, in_memory=True, untimed=untimed) as lab:
+    report = Report(seed, mode, short_lease, engine)
+    scenario = soak_scenario(mode, engine, short_lease=short_lease)
+    with Lab(scenario, on_progress, coordinator=coordinator, in_memory=True, untimed=untimed) as lab:
         soak = Soak(lab, report)
         try:
             lab.start()
@@ -321,20 +333,20 @@ def _new_log_directory(seed: int) -> Path:
     return Path(tempfile.mkdtemp(prefix=f"quorate-soak-{seed}-"))
 
 
-def _base_scenario(mode: Mode, *, short_lease: bool) -> dict[str, Any]:
+def _base_scenario(mode: Mode, engine: str, *, short_lease: bool) -> dict[str, Any]:
     tree: dict[str, Any] = yaml.safe_load(BASE_SCENARIO)
     tree["group"] = DURABILITY[mode] | (SHORT_LEASE if short_lease else {})
-    return tree
+    return tree | {"engine": engine, "settings": REDIS_DEFAULTS} if engine == "redis" else tree
 
 
-def soak_scenario(mode: Mode, *, short_lease: bool = False) -> Scenario:
+def soak_scenario(mode: Mode, engine: str = "postgres", *, short_lease: bool = False) -> Scenario:
     """Return the scenario that sets up the soak test's lab. Its steps never run; they make the lab create small disks and cgroups."""
     needed = [{"at": "0s", "fault": "disk_full", "host": "leader", "of": disk.value} for disk in SMALL_DISKS]
     needed.append({"at": "0s", "fault": "memory_hog", "host": "leader", "share": "90%"})
-    return parse(yaml.safe_dump(_base_scenario(mode, short_lease=short_lease) | {"steps": needed}), "the soak's own scenario")
+    return parse(yaml.safe_dump(_base_scenario(mode, engine, short_lease=short_lease) | {"steps": needed}), "the soak's own scenario")
 
 
-def as_scenario(soak_round: Round, mode: Mode) -> str:
+def as_scenario(soak_round: Round, mode: Mode, engine: str = "postgres") -> str:
     """Return the round as a scenario file for `python -m tests.lab run`."""
     steps = [
         {key.removesuffix("_"): _to_yaml_value(value) for key, value in step.model_dump(exclude_none=True).items() if value}
@@ -346,7 +358,7 @@ def as_scenario(soak_round: Round, mode: Mode) -> str:
             step["share"] = f"{original.share:.0%}"
         if original.by is not None:
             step["by"] = f"{original.by:+.0f}s"
-    tree = _base_scenario(mode, short_lease=True) | {"about": f"Round {soak_round.number} of a soak."}
+    tree = _base_scenario(mode, engine, short_lease=True) | {"about": f"Round {soak_round.number} of a soak."}
     tree["steps"] = [*steps, {"at": f"{1 + soak_round.hold_s:.2f}s", "fault": "heal"}]
     tree["until"] = f"{soak_round.hold_s + 20:.2f}s"
     tree["expect"] = {"acknowledged_lost_max": 0, "writable_overlap_s_max": 0, "all_streaming": True}

@@ -109,10 +109,10 @@ def seed_that_starts_with(name: str, min_hold_s: float) -> int:
     return next(seed for seed, soak_round in first_rounds if soak_round.name == name and soak_round.hold_s >= min_hold_s)
 
 
-def run_one_round(mode: str, seed: int, logs: Path) -> tuple[int, dict[str, Any]]:
+def run_one_round(mode: str, seed: int, logs: Path, engine: str = "postgres") -> tuple[int, dict[str, Any]]:
     """Return the exit code and the report."""
     options = ["--mode", mode, "--minutes", "0.05", "--seed", str(seed), "--logs", str(logs), "--untimed", "--output", "json"]
-    command = [sys.executable, "-m", "tests.lab", "soak", "--coordinator", "etcd", *options]
+    command = [sys.executable, "-m", "tests.lab", "soak", "--coordinator", "etcd", "--engine", engine, *options]
     result = subprocess.run(command, check=False, capture_output=True, text=True, cwd=ROOT, timeout=RUN_TIMEOUT_S)
     assert result.stdout, result.stderr
     return result.returncode, json.loads(result.stdout.splitlines()[-1])
@@ -153,3 +153,11 @@ def test_soak_test_without_a_promotion_is_inconclusive(tmp_path: Path) -> None:
 def test_group_recovers_from_smart_shutdowns_that_the_client_holds_up(tmp_path: Path) -> None:
     _, report = run_one_round("sync", seed_that_starts_with("end_service standby", min_hold_s=1), tmp_path)
     assert (report["rounds"], report["failed"]) == (1, []), report
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("lab_requirements")
+@pytest.mark.parametrize(("mode", "findings"), [("async", {"lost_write", "vanished_value"}), ("sync", set())])
+def test_partitioned_redis_loses_writes_only_in_async(tmp_path: Path, mode: str, findings: set[str]) -> None:
+    exit_code, report = run_one_round(mode, seed_that_starts_with(PRIMARY_CUT_OFF, min_hold_s=8), tmp_path, "redis")
+    assert (exit_code, report["client_history"]["findings"].keys()) == (int(bool(findings)), findings), report

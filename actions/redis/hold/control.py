@@ -46,7 +46,6 @@ class HolderControl:
         self._port = primary["port"]
         self._configuration = Request(action="configure", primary=primary, members=members)
         self._socket: socket.socket | None = None
-        self._child: subprocess.Popen[bytes] | None = None
         self._lock = asyncio.Lock()
         self._hold: Hold | None = None
         """The hold that a new holder continues, provided that its rules still exist."""
@@ -138,15 +137,10 @@ class HolderControl:
         command = (sys.executable, "-I", "-S", str(program), "reply-holder", self._group, self._node, str(self._port))
         environment = {name: os.environ[name] for name in INHERITED_VARIABLES if name in os.environ}
         with inherited_by_children((CAP_NET_ADMIN,)):
-            child = self._child = subprocess.Popen(
-                command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, cwd="/", env=environment, start_new_session=True
+            started = subprocess.run(
+                ("setsid", "--fork", *command), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, cwd="/", env=environment, check=False
             )
-        assert child.stdout is not None
-        with child.stdout:
-            obstacle = child.stdout.read(MAX_STATUS_BYTES).decode("utf-8", "replace")
-        if obstacle:
-            child.wait(TIMEOUT_S)
-        return obstacle
+        return started.stdout.decode("utf-8", "replace")
 
     async def _exchange(self, request: Request) -> Status:
         assert self._socket is not None
@@ -158,13 +152,11 @@ class HolderControl:
         return cast("Status", json.loads(reply))
 
     async def _kill(self) -> None:
-        """Kill a holder that is still connected, and wait until its socket and its queue are free."""
+        """Kill a holder that is still connected, and wait for its exit."""
         if self._socket is not None and self.pid is not None and not self._has_exited():
             with contextlib.suppress(OSError):
                 os.kill(self.pid, signal.SIGKILL)
             await Polling(TIMEOUT_S, POLL_S).until(self._has_exited)
-        if (child := self._child) is not None and child.pid == self.pid:
-            await Polling(TIMEOUT_S, POLL_S).until(lambda: child.poll() is not None)
         self.close()
 
     def _has_exited(self) -> bool:

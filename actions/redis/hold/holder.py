@@ -32,6 +32,9 @@ MAX_QUERY_INTERVAL_S = 0.05
 STANDBY_TIMEOUT_S = 5.0
 FIRST_AGENT_TIMEOUT_S = 10.0
 MAX_REPLICAS = 32
+ECHO_READINGS = 64
+"""A client of MONITOR is sent each INFO, and that packet causes the next. So many readings without a write are a reason to look for one."""
+ECHO_INTERVAL_S = 10.0
 MAX_REQUEST_BYTES = 1 << 20
 
 INFO = encode("INFO", "replication")
@@ -84,6 +87,8 @@ class Holder:
         self._replicas: list[bytes] | None = None
         """The replicas in INFO when their connections were last listed, or None if they must be listed before any release."""
         self._exempt: set[Connection] = set()
+        self._monitors: set[Connection] = set()
+        self._looked_for_monitors_at_s = -ECHO_INTERVAL_S
         self._is_listing_due = False
         self._is_waiting = False
         self._is_paused = False
@@ -132,7 +137,19 @@ class Holder:
         for member in self._members.values():
             member.is_due = True
         self._verify_rules()
-        self._unread += self._queue.read()
+        self._read_queue()
+
+    def _read_queue(self) -> None:
+        if not self._monitors:
+            self._unread += self._queue.read()
+            return
+        for packet in self._queue.read():
+            connection, is_acceptance = describe(packet)
+            self._monitors -= {connection} if is_acceptance else set()
+            if connection in self._monitors:
+                self._queue.release(packet)
+            else:
+                self._unread.append(packet)
 
     def _verify_rules(self) -> None:
         """End a hold whose rules were removed. The agent then sees that replies do not wait, and empties the sync set."""
@@ -150,6 +167,7 @@ class Holder:
         self._reading[0].clear()
         self._unread.clear()
         self._exempt.clear()
+        self._monitors.clear()
 
     def _status(self) -> Status:
         standbys = {}
@@ -201,7 +219,7 @@ class Holder:
         readable = select.select(sources, (), (), timeout_s)[0]  # type: ignore[type-var]
         for source in readable:
             if source is self._queue:
-                self._unread += self._queue.read()
+                self._read_queue()
             elif source is self._primary:
                 self._read_primary()
             elif isinstance(source, Member):
@@ -249,11 +267,7 @@ class Holder:
         if self.hold is not None and primary.run_id != self.hold["run_id"]:
             primary.close("it is not the server whose replies are held")
             return MAX_QUERY_INTERVAL_S
-        if self._is_waiting:
-            commands = [*PAUSE, *((LIST_CLIENTS,) if self._unread or not self._is_paused or self._replicas is None else ())]
-        else:
-            commands = [*((UNPAUSE,) if self._is_paused else ()), INFO]
-            commands += [LIST_REPLICAS] if self.hold is not None and (self._is_listing_due or self._replicas is None) else []
+        commands = self._commands(now_s)
         self._reading = self._unread, commands
         self._unread = []
         self._is_listing_due = False
@@ -262,6 +276,17 @@ class Holder:
             self._abandon_reading()
             return 0.0
         return None
+
+    def _commands(self, now_s: float) -> list[bytes]:
+        if self._is_waiting:
+            return [*PAUSE, *((LIST_CLIENTS,) if self._unread or not self._is_paused or self._replicas is None else ())]
+        commands = [UNPAUSE, INFO] if self._is_paused else [INFO]
+        if self.hold is None:
+            return commands
+        if self._ledger.readings_without_write >= ECHO_READINGS and now_s - self._looked_for_monitors_at_s >= ECHO_INTERVAL_S:
+            self._looked_for_monitors_at_s = now_s
+            return [*commands, LIST_CLIENTS]
+        return [*commands, LIST_REPLICAS] if self._is_listing_due or self._replicas is None else commands
 
     def _abandon_reading(self) -> None:
         self._unread[:0] = self._reading[0]
@@ -292,6 +317,8 @@ class Holder:
         now_s = time.monotonic()
         self._reading = [], []
         self._ledger.add(packets, info, now_s)
+        if commands[-1] is LIST_CLIENTS:
+            self._monitors.clear()
         if packets:
             self._active_at_s = now_s
         if self.hold is not None and self._began_at is None and self._ledger.stream is not None:
@@ -304,6 +331,7 @@ class Holder:
 
     def _release_exempt(self, info: bytes, client_list: bytes) -> None:
         clients = ledger.clients_of(client_list)
+        self._monitors |= {connection for connection, client in clients.items() if client.is_monitor}
         replicas = set([connection for connection, client in clients.items() if client.is_replica][:MAX_REPLICAS])
         if replicas == self._exempt and not self._is_paused:
             return

@@ -42,6 +42,7 @@ class Client(NamedTuple):
     """A connection as the server lists it."""
 
     is_replica: bool
+    is_monitor: bool
     last_command: bytes
 
 
@@ -79,7 +80,7 @@ def clients_of(client_list: bytes) -> dict[Connection, Client]:
     """Parse a reply to CLIENT LIST, without the clients on a Unix socket."""
     return {
         Connection(_packed(server), _packed(client), int(server_port).to_bytes(2) + int(client_port).to_bytes(2)): Client(
-            b"S" in flags and b"O" not in flags, command
+            b"S" in flags and b"O" not in flags, b"O" in flags, command
         )
         for client, client_port, server, server_port, flags, command in _CLIENT.findall(client_list)
         if b"U" not in flags and not client.startswith((b"?", b"/")) and not server.startswith(b"?")
@@ -100,6 +101,7 @@ class Ledger:
         self.confirmed: int | None = None
         self._written = 0
         """An offset that includes every write."""
+        self.readings_without_write = 0
         self._changes: list[bytes] = []
         self._new: set[Connection] = set()
 
@@ -109,6 +111,7 @@ class Ledger:
         stream = self.stream = stream_of(info) if b"role:master" in info else None
         is_continued = previous is not None and stream is not None and stream.has_backlog and previous.history == stream.history
         is_unwritten = is_continued and previous is not None and stream is not None and stream.offset - previous.offset in (0, PING_BYTES)
+        self.readings_without_write = self.readings_without_write + bool(packets) if is_unwritten else 0
         if stream is not None and not is_unwritten:
             self._written = stream.offset
         if not is_continued:

@@ -25,15 +25,17 @@ DISCARD_MS = 20 * 60 * 1000
 """Linux gives up a closed socket after a few minutes."""
 PORTS = "ports"
 DISCARDING = "discarding"
-"""A set that has the element 1 while the chain `discard` applies."""
+"""The sets of ports to which the two chains apply."""
 
 
 class HoldFilter:
     """The rules of one member."""
 
-    def __init__(self, group: str, node: str, queue_number: int) -> None:
+    def __init__(self, group: str, node: str, port: int) -> None:
+        """`port` is the server's main port, and also the number of the queue."""
         self._table = f"quorate.{group}.{node}"
-        self._queue = netfilter.queue(queue_number)
+        self._queue = netfilter.queue(port)
+        self._ports = {port}
         self._filter = Netfilter()
         self._rule_count = 0
 
@@ -53,13 +55,14 @@ class HoldFilter:
         """Return whether the rules are as this process has installed them."""
         return self._filter.count_rules(self._table, "hold") == self._rule_count
 
-    def hold(self, ports: Iterable[int], replicas: Collection[Connection]) -> None:
+    def hold(self, ports: Collection[int], replicas: Collection[Connection]) -> None:
         table = self._table
+        self._ports |= {*ports}
         messages = [netfilter.new_table(table), *(netfilter.new_port_set(table, name) for name in (PORTS, DISCARDING))]
         messages += [netfilter.flush_set(table, PORTS), *(netfilter.add_port(table, PORTS, port, None) for port in ports)]
         messages += [netfilter.new_chain(table, chain, Hook.OUTPUT, priority) for chain, priority in PRIORITIES.items()]
-        passing = (netfilter.set_lacks(DISCARDING, 1), *_other_traffic(), netfilter.tcp_flag(netfilter.SYN), netfilter.open_socket())
-        messages += self._replacing("discard", [*_accepting(*passing, *_without_data()), netfilter.turn_into_reset()])
+        passing = (*_other_traffic(DISCARDING), netfilter.tcp_flag(netfilter.SYN), netfilter.open_socket(), *_without_data())
+        messages += self._replacing("discard", [*_accepting(*passing, netfilter.turn_into_reset()), netfilter.drop()])
         self._set_hold_chain(replicas, messages)
 
     def exempt(self, replicas: Collection[Connection]) -> None:
@@ -68,7 +71,7 @@ class HoldFilter:
 
     def _set_hold_chain(self, replicas: Collection[Connection], earlier: list[Message]) -> None:
         rules = [
-            *_accepting(*_other_traffic(), netfilter.peer_traffic(IPv4Address(AGENT_ADDRESS), (), Hook.OUTPUT)),
+            *_accepting(*_other_traffic(PORTS), netfilter.peer_traffic(IPv4Address(AGENT_ADDRESS), (), Hook.OUTPUT)),
             netfilter.tcp_flag(netfilter.SYN) + self._queue,
             *_accepting(*(netfilter.tcp_connection(*replica) for replica in replicas), *_without_data()),
             self._queue,
@@ -83,7 +86,10 @@ class HoldFilter:
         """Stop holding. With `discards`, the server must have closed its clients' connections, whose data is then never delivered."""
         if self.is_holding():
             table = self._table
-            timer = (netfilter.flush_set(table, DISCARDING), netfilter.add_port(table, DISCARDING, 1, DISCARD_MS))
+            timer = (
+                netfilter.flush_set(table, DISCARDING),
+                *(netfilter.add_port(table, DISCARDING, port, DISCARD_MS) for port in self._ports),
+            )
             self._filter.apply_batch((*(timer if discards else ()), netfilter.flush_chain(table, "hold")))
 
     def close(self) -> None:
@@ -91,8 +97,8 @@ class HoldFilter:
         self._filter.close()
 
 
-def _other_traffic() -> tuple[bytes, ...]:
-    return netfilter.not_tcp(), netfilter.source_port_not_in_set(PORTS)
+def _other_traffic(ports: str) -> tuple[bytes, ...]:
+    return netfilter.not_tcp(), netfilter.source_port_not_in_set(ports)
 
 
 def _without_data() -> tuple[bytes, ...]:

@@ -37,7 +37,7 @@ _connection_numbers = itertools.count(1)
 _rng = random.Random()  # noqa: S311 (not used for security)
 
 
-def _draw_key(periods: int) -> int:
+def draw_key(periods: int) -> int:
     """Return a key of the current period or of the `periods - 1` before it."""
     end = (now_ns() // PERIOD_NS + 1) * KEYS_PER_PERIOD
     return _rng.randrange(end - periods * KEYS_PER_PERIOD, end)
@@ -82,7 +82,7 @@ class Appender(Worker):
     """An append has failed only if it was never sent, or the server declined it. After an error, a warning or a timeout it is unknown."""
 
     def _next_statement(self) -> str:
-        self._key = _draw_key(1)
+        self._key = draw_key(1)
         self._value = next(_values)
         return f"SELECT lab_append({self._key}, {self._value})"
 
@@ -99,7 +99,7 @@ class Appender(Worker):
 
 class Reader(Worker):
     def _next_statement(self) -> str:
-        self._key = _draw_key(_rng.choice(READ_PERIODS))
+        self._key = draw_key(_rng.choice(READ_PERIODS))
         return f"SELECT lab_read({self._key})"
 
     def _operation(self) -> Read | None:

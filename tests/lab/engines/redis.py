@@ -60,14 +60,14 @@ class RedisLab:
         return (data_dir(host).with_name("data.quorate.log"),)
 
     def leaders(self, members: Sequence[LabHost]) -> list[LabHost]:
-        return [host for host in members if (_redis_cli(host, "ROLE") or [""])[0] == "master"]
+        return [host for host in members if (redis_cli(host, "ROLE") or [""])[0] == "master"]
 
     def has_all_standbys(self, leader: LabHost, members: Sequence[LabHost]) -> bool:
-        streaming = [line for line in _redis_cli(leader, "INFO", "replication") or () if "state=online" in line]
+        streaming = [line for line in redis_cli(leader, "INFO", "replication") or () if "state=online" in line]
         return {line.partition("ip=")[2].partition(",")[0] for line in streaming} == {h.address for h in members if h is not leader}
 
     def read_row_ids(self, leader: LabHost, timeout_s: float) -> frozenset[int] | None:
-        rows = _redis_cli(leader, "SMEMBERS", LEDGER, timeout_s=timeout_s)
+        rows = redis_cli(leader, "SMEMBERS", LEDGER, timeout_s=timeout_s)
         return None if rows is None else frozenset(int(row) for row in rows if row)
 
 
@@ -85,7 +85,7 @@ def _socket(host: LabHost) -> Path:
     return host.directory / "redis.sock"
 
 
-def _redis_cli(host: LabHost, *args: str, timeout_s: float = 10.0) -> list[str] | None:
+def redis_cli(host: LabHost, *args: str, timeout_s: float = 10.0) -> list[str] | None:
     """Run a command over the local socket. Return the lines of the reply, or None if there is no reply."""
     if not host.is_running:
         return None

@@ -20,10 +20,6 @@ MAX_REPLY_BYTES = 1 << 26
 _RUN_ID = re.compile(rb"run_id:(\w+)")
 
 
-class Refused(OSError):
-    """The server replied with an error."""
-
-
 def encode(*words: str) -> bytes:
     parts = [word.encode("utf-8", "surrogateescape") for word in words]
     return b"*%d\r\n" % len(parts) + b"".join(b"$%d\r\n%b\r\n" % (len(part), part) for part in parts)
@@ -44,6 +40,11 @@ def split_replies(data: bytes, count: int) -> list[bytes] | None:
         replies.append(data[start:end])
         start = end + 2
     return replies
+
+
+def _refusal_in(replies: list[bytes]) -> str:
+    code = next((reply.split()[0] for reply in replies if reply.startswith(b"-")), b"")
+    return f"the server replied {code[1:].decode('ascii', 'replace')}" if code else ""
 
 
 class ServerConnection:
@@ -116,6 +117,9 @@ class ServerConnection:
             self._data = b""
             self.awaited_count = 0
             self.problem = ""
+            if refusal := _refusal_in(replies):
+                self.close(refusal)
+                return None
         elif not data or len(self._data) > MAX_REPLY_BYTES:
             self.close("the connection was closed")
         return replies
@@ -147,7 +151,7 @@ def _log_in(endpoint: Endpoint) -> tuple[socket.socket, str]:
             if not received or len(data) > READ_BYTES:
                 raise ConnectionResetError("the connection was closed")
         if (match := _RUN_ID.search(replies[-1])) is None:
-            raise Refused(f"the server replied {replies[0].split()[0].lstrip(b'-').decode('ascii', 'replace')}")
+            raise ValueError(_refusal_in(replies) or "INFO has no run ID")
     except BaseException:
         connection.close()
         raise

@@ -135,11 +135,10 @@ class HolderControl:
         """Start the holder in its own session, and return what it prints. Blocks until it is ready."""
         program = Path(agent.__file__).with_name("__main__.py")
         command = (sys.executable, "-I", "-S", str(program), "reply-holder", self._group, self._node, str(self._port))
+        detached = ("setsid", "--fork", *command)
         environment = {name: os.environ[name] for name in INHERITED_VARIABLES if name in os.environ}
         with inherited_by_children((CAP_NET_ADMIN,)):
-            started = subprocess.run(
-                ("setsid", "--fork", *command), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, cwd="/", env=environment, check=False
-            )
+            started = subprocess.run(detached, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, cwd="/", env=environment, check=False)
         return started.stdout.decode("utf-8", "replace")
 
     async def _exchange(self, request: Request) -> Status:

@@ -304,10 +304,6 @@ class Holder:
         packets, commands = self._reading
         has_list = commands[-1] in (LIST_CLIENTS, LIST_REPLICAS)
         info = replies[-1 - has_list]
-        if refusal := next((reply for reply in replies if reply.startswith(b"-")), None):
-            primary.close(f"the server replied {refusal[1:].split()[0].decode('ascii', 'replace')}")
-            self._abandon_reading()
-            return
         self._is_paused = commands[0] is PAUSE[0]
         replicas = ledger.replicas_of(info)
         if self.hold is not None and not has_list and replicas != self._replicas:  # another client may get the port of one that has left

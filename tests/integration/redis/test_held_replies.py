@@ -35,7 +35,7 @@ def network():
 
 
 @pytest.fixture
-async def group(network, redis_binary, tmp_path_factory):
+async def group(redis_binary, tmp_path_factory):
     async with HeldRedis(redis_binary, tmp_path_factory.mktemp("h")).running() as running:
         yield running
 
@@ -192,7 +192,7 @@ async def test_client_that_gets_the_port_of_a_former_replica_is_held(group):
         await group.a.ask("CLIENT", "KILL", f"{ADDRESSES['c']}:{port}")
     await group.c.adapter.fence(GUARD)
     with socket_from(ADDRESSES["c"], port) as bound:
-        bound.setblocking(False)
+        bound.settimeout(0)
         await asyncio.get_running_loop().sock_connect(bound, (ADDRESSES["a"], PORTS["a"]))
         await assert_held_until_confirmed(group, await group.connect(None, None, sock=bound.dup()))
 

@@ -232,9 +232,9 @@ def not_tcp() -> bytes:
     return _meta(16) + _compare(bytes([TCP]), equal=False)
 
 
-def source_port_not_in_set(name: str) -> bytes:
-    """Match if the source port is not an unexpired element of the set. The packet must be known to be TCP."""
-    return _payload(2, 0, 2) + _expression("lookup", _text(1, name), _u32(2, 1), _u32(5, 1))
+def port_not_in_set(name: str, *, is_source: bool) -> bytes:
+    """Match if the source or destination port is not an unexpired element of the set. The packet must be known to be TCP."""
+    return _payload(2, 0 if is_source else 2, 2) + _expression("lookup", _text(1, name), _u32(2, 1), _u32(5, 1))
 
 
 def tcp_connection(source: bytes, destination: bytes, ports: bytes) -> bytes:

@@ -117,8 +117,8 @@ def main() -> int:
     shares = {label: statistics.median(held[label]) / statistics.median(plain[label]) for label in plain}
     rows = [[label, _cell(plain[label]), _cell(held[label]), f"{share:.2f}"] for label, share in shares.items()]
     added_ms = 1000 / statistics.median(held[LOADS[-1].label]) - 1000 / statistics.median(plain[LOADS[-1].label])
-    print(table.markdown(["", "not held", "held", "ratio"], rows))
-    print(f"One client waits {added_ms:.2f} ms longer. The holder has {memory_mb:.1f} MB, and uses {cpu_share:.2%} of a core when idle.")
+    usage = f"The holder has {memory_mb:.1f} MB, and uses {cpu_share:.2%} of a core when idle."
+    sys.stdout.write(f"{table.markdown(['', 'not held', 'held', 'ratio'], rows)}\nOne client waits {added_ms:.2f} ms longer. {usage}\n")
     missed = [load.label for load in LOADS if load.target and shares[load.label] < load.target and not options.round_trip]
     return int(bool(missed) or memory_mb > MAX_MEMORY_MB)
 

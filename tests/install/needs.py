@@ -495,7 +495,9 @@ PARTS: Mapping[str, Part] = {
             obtain=_obtain_wheels,
             cost="pip download (70 MB into the cache, about 20 s)",
         ),
-        _unpacked_part("Redis", "check a real Redis", "redis-server redis-tools", "usr/bin/redis-server usr/bin/redis-cli usr/bin/redis-benchmark"),
+        _unpacked_part(
+            "Redis", "check a real Redis", "redis-server redis-tools", "usr/bin/redis-server usr/bin/redis-cli usr/bin/redis-benchmark"
+        ),
         _unpacked_part("pgBackRest", "back up and restore Postgres", "pgbackrest", "usr/bin/pgbackrest"),
         _unpacked_part("jq", "run the deployment script of the rollout example", "jq", "usr/bin/jq"),
         _unpacked_part("restic", "back up and restore Redis", "restic", "usr/bin/restic"),

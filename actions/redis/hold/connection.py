@@ -151,7 +151,7 @@ def _log_in(endpoint: Endpoint) -> tuple[socket.socket, str]:
             if not received or len(data) > READ_BYTES:
                 raise ConnectionResetError("the connection was closed")
         if (match := _RUN_ID.search(replies[-1])) is None:
-            raise ValueError(_refusal_in(replies) or "INFO has no run ID")
+            raise ValueError(f"the login failed: {_refusal_in(replies) or 'INFO has no run ID'}")
     except BaseException:
         connection.close()
         raise

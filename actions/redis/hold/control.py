@@ -37,6 +37,12 @@ class CannotHold(ActionError):
     """The holder does not start, or fails again at once."""
 
 
+def denial_in(status: Status) -> str:
+    """Return a message if the local server does not permit the holder's commands, or else an empty string."""
+    is_denied = status["problems"].get("") in ("the server replied NOPERM", "the server replied ERR")
+    return "the login `admin` may not run CLIENT LIST, PAUSE or UNPAUSE" if is_denied else ""
+
+
 class HolderControl:
     """The holder of one member. The methods raise CannotHold."""
 
@@ -65,11 +71,11 @@ class HolderControl:
         """Return once the replies wait for the standby. If that is absent, writes are paused by then."""
         status = await self.request(Request(action="hold", hold=hold))
         async for _ in Polling(TIMEOUT_S, POLL_S):
-            if status["hold"] != hold or status["is_attached"]:
+            if status["hold"] != hold or status["is_attached"] or denial_in(status):
                 break
             status = await self.request(Request(action="observe"))
-        if status["hold"] != hold:
-            raise CannotHold("another program has changed the packet filter")
+        if status["hold"] != hold or denial_in(status):
+            raise CannotHold(denial_in(status) or "another program has changed the packet filter")
         return status
 
     async def end(self, action: Literal["release", "discard"]) -> None:

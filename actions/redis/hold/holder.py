@@ -28,6 +28,8 @@ OVERDUE_S = 0.25
 PAUSE_MS = 2000
 """The pause is renewed continually, and ends by itself if the holder dies."""
 RENEW_PAUSE_S = 0.1
+KEEP_PAUSE_S = 30.0
+"""Redis has only one pause, so the holder does not end its own while the agent may have begun one."""
 MAX_QUERY_INTERVAL_S = 0.05
 STANDBY_TIMEOUT_S = 5.0
 FIRST_AGENT_TIMEOUT_S = 10.0
@@ -88,10 +90,13 @@ class Holder:
         """The replicas in INFO when their connections were last listed, or None if they must be listed before any release."""
         self._exempt: set[Connection] = set()
         self._monitors: set[Connection] = set()
+        self._echoes: list[Packet] = []
+        """Packets to clients of MONITOR, which wait until something else causes a reading."""
         self._looked_for_monitors_at_s = -ECHO_INTERVAL_S
         self._is_listing_due = False
         self._is_waiting = False
         self._is_paused = False
+        self._keeps_pause_until_s = 0.0
         self._active_at_s = 0.0
 
     # ------------------------------------------------------------------ the agent's requests
@@ -102,6 +107,8 @@ class Holder:
             self._configure(request["primary"], request["members"])
         elif action == "hold":
             self._begin(request["hold"])
+        elif action in ("keep_pause", "own_pause"):
+            self._keeps_pause_until_s = time.monotonic() + KEEP_PAUSE_S if action == "keep_pause" else 0.0
         elif action == "observe":
             self._observe()
         else:
@@ -140,16 +147,10 @@ class Holder:
         self._read_queue()
 
     def _read_queue(self) -> None:
-        if not self._monitors:
-            self._unread += self._queue.read()
-            return
-        for packet in self._queue.read():
-            connection, is_acceptance = describe(packet)
-            self._monitors -= {connection} if is_acceptance else set()
-            if connection in self._monitors:
-                self._queue.release(packet)
-            else:
-                self._unread.append(packet)
+        self._echoes += self._queue.read()
+        if self._unread or not self._monitors or any(describe(packet)[0] not in self._monitors for packet in self._echoes):
+            self._unread += self._echoes
+            self._echoes.clear()
 
     def _verify_rules(self) -> None:
         """End a hold whose rules were removed. The agent then sees that replies do not wait, and empties the sync set."""
@@ -158,7 +159,13 @@ class Holder:
             self._end(DROP)
 
     def _end(self, verdict: int) -> None:
-        held = [*(batch.packets[-1] for batch in self._ledger.batches), *self._reading[0], *self._unread, *self._queue.read()]
+        held = [
+            *(batch.packets[-1] for batch in self._ledger.batches),
+            *self._reading[0],
+            *self._unread,
+            *self._echoes,
+            *self._queue.read(),
+        ]
         if held:
             self._queue.decide_up_to(held[-1], verdict)
         self._late_verdict = verdict
@@ -168,6 +175,7 @@ class Holder:
         self._unread.clear()
         self._exempt.clear()
         self._monitors.clear()
+        self._echoes.clear()
 
     def _status(self) -> Status:
         standbys = {}
@@ -202,14 +210,14 @@ class Holder:
 
     # ------------------------------------------------------------------ one round
 
-    def run_once(self, others: Sequence[socket.socket], longest_s: float | None) -> list[socket.socket]:
+    def run_once(self, others: Sequence[socket.socket]) -> list[socket.socket]:
         """Send the requests that are due, wait for an event and handle it. Return those of `others` that are readable."""
         now_s = time.monotonic()
         batches = self._ledger.batches
         standby = self._standby
         is_absent = standby is None or not standby.is_following or self._ledger.offset_of(standby.stream) is None
         self._is_waiting = self.hold is not None and (is_absent or (bool(batches) and now_s - batches[0].since_s >= OVERDUE_S))
-        delays_s = [longest_s, self._query_primary(now_s), *(self._query(member, now_s) for member in self._members.values())]
+        delays_s = [self._query_primary(now_s), *(self._query(member, now_s) for member in self._members.values())]
         busy = [server for server in (self._primary, *self._members.values()) if server is not None and server.awaited_count]
         is_next_batch_due = (self._is_waiting or not batches) and not self._unread and self._primary not in busy
         if batches and not self._is_waiting:
@@ -268,8 +276,8 @@ class Holder:
             primary.close("it is not the server whose replies are held")
             return MAX_QUERY_INTERVAL_S
         commands = self._commands(now_s)
-        self._reading = self._unread, commands
-        self._unread = []
+        self._reading = self._unread + self._echoes, commands
+        self._unread, self._echoes = [], []
         self._is_listing_due = False
         primary.send(b"".join(commands), len(commands), now_s)
         if not primary.is_open:
@@ -280,13 +288,13 @@ class Holder:
     def _commands(self, now_s: float) -> list[bytes]:
         if self._is_waiting:
             return [*PAUSE, *((LIST_CLIENTS,) if self._unread or not self._is_paused or self._replicas is None else ())]
-        commands = [UNPAUSE, INFO] if self._is_paused else [INFO]
-        if self.hold is None:
-            return commands
-        if self._ledger.readings_without_write >= ECHO_READINGS and now_s - self._looked_for_monitors_at_s >= ECHO_INTERVAL_S:
+        commands = [UNPAUSE, INFO] if self._is_paused and now_s >= self._keeps_pause_until_s else [INFO]
+        may_be_echo = self._ledger.readings_without_write >= ECHO_READINGS and now_s - self._looked_for_monitors_at_s >= ECHO_INTERVAL_S
+        if may_be_echo or (self._monitors and self._is_listing_due):
             self._looked_for_monitors_at_s = now_s
             return [*commands, LIST_CLIENTS]
-        return [*commands, LIST_REPLICAS] if self._is_listing_due or self._replicas is None else commands
+        is_listing_due = self._is_listing_due or (self.hold is not None and self._replicas is None)  # without a hold, it tests the login
+        return [*commands, LIST_REPLICAS] if is_listing_due else commands
 
     def _abandon_reading(self) -> None:
         self._unread[:0] = self._reading[0]
@@ -334,14 +342,15 @@ class Holder:
         if replicas != self._exempt:
             self._filter.exempt(replicas)
             self._exempt = replicas
-            unread, self._unread = [*self._unread, *self._queue.read()], []
+            unread = [*self._unread, *self._echoes, *self._queue.read()]
+            self._unread, self._echoes = [], []
             for packet in unread:
                 if describe(packet)[0] in replicas:
-                    self._queue.release(packet)
+                    self._queue.decide(packet, ACCEPT)
                 else:
                     self._unread.append(packet)
-        for packet in self._ledger.take_exempt(info, clients, describe, is_paused=self._is_paused):
-            self._queue.release(packet)
+        for packet, is_released in self._ledger.take_exempt(info, clients, describe, is_paused=self._is_paused):
+            self._queue.decide(packet, ACCEPT if is_released else DROP)
 
 
 # ------------------------------------------------------------------ the process
@@ -349,18 +358,15 @@ class Holder:
 
 def serve(holder: Holder, listener: socket.socket) -> None:
     """Serve one agent at a time, until there is neither an agent nor a hold."""
-    agent: socket.socket | None = None
-    timeout_s: float | None = FIRST_AGENT_TIMEOUT_S
-    while True:
-        readable = holder.run_once([listener if agent is None else agent], timeout_s)
-        timeout_s = None
-        if agent is None and readable:
+    agent = _accept(listener) if select.select((listener,), (), (), FIRST_AGENT_TIMEOUT_S)[0] else None
+    while agent is not None or holder.has_work:
+        if not holder.run_once([listener if agent is None else agent]):
+            continue
+        if agent is None:
             agent = _accept(listener)
-        elif agent is not None and readable and not _answer(holder, agent):
+        elif not _answer(holder, agent):
             agent.close()
             agent = None
-        if agent is None and not holder.has_work:
-            return
 
 
 def _accept(listener: socket.socket) -> socket.socket | None:

@@ -19,8 +19,10 @@ from typing import NamedTuple
 PING_BYTES = len(b"*1\r\n$4\r\nPING\r\n")
 """The primary's PINGs to its replicas advance the offset too. Every write is longer."""
 MAX_NEW_CONNECTIONS = 4096
+MAX_WAITING_PACKETS = 8192
+"""While writes are paused, older packets are dropped, so that the queue has room for a returning standby. TCP sends them again."""
 COMMANDS_WITHOUT_DATA = frozenset(
-    b"NULL acl auth client command config hello info module ping quit replconf role select shutdown slowlog time".split()
+    b"NULL acl auth client command config hello info module ping psync quit replconf role select shutdown slowlog sync time".split()
 )
 """NULL is a connection that has not run any command yet, as during a TLS handshake."""
 
@@ -143,23 +145,29 @@ class Ledger:
 
     def take_exempt(
         self, info: bytes, clients: Mapping[Connection, Client], describe: Callable[[bytes], tuple[Connection, bool]], *, is_paused: bool
-    ) -> Iterator[bytes]:
-        """Remove and yield the packets to replicas and, while writes are paused, to new connections.
+    ) -> Iterator[tuple[bytes, bool]]:
+        """Remove and yield the packets that are not to wait, each with whether to send it or to drop it.
 
-        `info` is that of the last `add`, and `clients` was read with it.
+        Those to replicas are sent and, while writes are paused, those to new connections. `info` is that of the last `add`, and `clients`
+        was read with it.
         """
         self._changes = _CHANGES.findall(info)
         self._new -= {connection for connection, client in clients.items() if client.last_command not in COMMANDS_WITHOUT_DATA}
+        if is_paused and len(self._new) >= MAX_NEW_CONNECTIONS:
+            self._new.clear()
+        excess = sum(len(batch.packets) for batch in self.batches) - MAX_WAITING_PACKETS
         for batch in self.batches:
             remaining = []
             for packet in batch.packets:
                 connection, is_acceptance = describe(packet)
                 client = clients.get(connection)
-                if is_acceptance and is_paused and client is None and len(self._new) < MAX_NEW_CONNECTIONS:
+                if is_paused and is_acceptance and client is None:
                     self._new.add(connection)
-                    yield packet
-                elif client is not None and (client.is_replica or (is_paused and connection in self._new)):
-                    yield packet
+                excess -= 1
+                if (client is not None and client.is_replica) or (is_paused and connection in self._new):
+                    yield packet, True
+                elif is_paused and (client is None or excess >= 0):
+                    yield packet, False
                 else:
                     remaining.append(packet)
             batch.packets[:] = remaining

@@ -44,9 +44,12 @@ class Hold(TypedDict):
 
 
 class Request(TypedDict):
-    """`release` ends a hold by sending the replies, and `discard` so that they can never arrive. `observe` also queries the servers."""
+    """`release` ends a hold by sending the replies, and `discard` so that they can never arrive. `observe` also queries the servers.
 
-    action: Literal["configure", "hold", "release", "discard", "observe"]
+    From `keep_pause` until `own_pause`, the holder does not end a pause of writes.
+    """
+
+    action: Literal["configure", "hold", "release", "discard", "observe", "keep_pause", "own_pause"]
     primary: NotRequired[Endpoint]
     members: NotRequired[dict[str, Endpoint]]
     hold: NotRequired[Hold]

@@ -3,13 +3,15 @@
 The chain `hold` puts the packets from the server's ports into a queue. Those without data pass, and so do those to the agent and to
 replicas. The acceptance of a connection is queued too, so that the holder sees it before the client can send anything.
 
-The sockets of a killed server outlive it, and TCP keeps sending their data. So for a while after a hold was discarded, the chain `discard`
-turns the data of closed sockets into resets, which also wake the clients. Chains are emptied instead of deleted, because a deletion makes
-the kernel drop the packets in every queue. All methods raise OSError.
+The sockets of a killed server outlive it, and TCP keeps sending their data. So when a hold is discarded, the chain `discard`
+turns the undelivered data of closed sockets into resets, which also wake the clients. Chains are emptied instead of deleted, because a
+deletion makes the kernel drop the packets in every queue. All methods raise OSError.
 """
 
 from __future__ import annotations
 
+import contextlib
+import re
 from collections.abc import Collection, Iterable
 from ipaddress import IPv4Address
 
@@ -25,7 +27,9 @@ DISCARD_MS = 20 * 60 * 1000
 """Linux gives up a closed socket after a few minutes."""
 PORTS = "ports"
 DISCARDING = "discarding"
-"""The sets of ports to which the two chains apply."""
+"""The sets of the server's ports, and of the clients' ports whose replies were discarded."""
+PORTS_PER_BATCH = 100
+_UNDELIVERED = re.compile(rb"\d: \w+:(\w{4}) \w+:(\w{4}) \w\w (?!0{8})")
 
 
 class HoldFilter:
@@ -35,7 +39,6 @@ class HoldFilter:
         """`port` is the server's main port, and also the number of the queue."""
         self._table = f"quorate.{group}.{node}"
         self._queue = netfilter.queue(port)
-        self._ports = {port}
         self._filter = Netfilter()
         self._rule_count = 0
 
@@ -57,11 +60,16 @@ class HoldFilter:
 
     def hold(self, ports: Collection[int], replicas: Collection[Connection]) -> None:
         table = self._table
-        self._ports |= {*ports}
         messages = [netfilter.new_table(table), *(netfilter.new_port_set(table, name) for name in (PORTS, DISCARDING))]
         messages += [netfilter.flush_set(table, PORTS), *(netfilter.add_port(table, PORTS, port, None) for port in ports)]
         messages += [netfilter.new_chain(table, chain, Hook.OUTPUT, priority) for chain, priority in PRIORITIES.items()]
-        passing = (*_other_traffic(DISCARDING), netfilter.tcp_flag(netfilter.SYN), netfilter.open_socket(), *_without_data())
+        passing = (
+            *_other_traffic(),
+            netfilter.port_not_in_set(DISCARDING, is_source=False),
+            netfilter.tcp_flag(netfilter.SYN),
+            netfilter.open_socket(),
+            *_without_data(),
+        )
         messages += self._replacing("discard", [*_accepting(*passing, netfilter.turn_into_reset()), netfilter.drop()])
         self._set_hold_chain(replicas, messages)
 
@@ -71,7 +79,7 @@ class HoldFilter:
 
     def _set_hold_chain(self, replicas: Collection[Connection], earlier: list[Message]) -> None:
         rules = [
-            *_accepting(*_other_traffic(PORTS), netfilter.peer_traffic(IPv4Address(AGENT_ADDRESS), (), Hook.OUTPUT)),
+            *_accepting(*_other_traffic(), netfilter.peer_traffic(IPv4Address(AGENT_ADDRESS), (), Hook.OUTPUT)),
             netfilter.tcp_flag(netfilter.SYN) + self._queue,
             *_accepting(*(netfilter.tcp_connection(*replica) for replica in replicas), *_without_data()),
             self._queue,
@@ -84,21 +92,35 @@ class HoldFilter:
 
     def end(self, *, discards: bool) -> None:
         """Stop holding. With `discards`, the server must have closed its clients' connections, whose data is then never delivered."""
-        if self.is_holding():
-            table = self._table
-            timer = (
-                netfilter.flush_set(table, DISCARDING),
-                *(netfilter.add_port(table, DISCARDING, port, DISCARD_MS) for port in self._ports),
-            )
-            self._filter.apply_batch((*(timer if discards else ()), netfilter.flush_chain(table, "hold")))
+        if not self.is_holding():
+            return
+        table = self._table
+        waiting = _with_undelivered_data() if discards else set()
+        own_ports = {port for port in {port for port, _ in waiting} if self._filter.find_element(table, PORTS, port) is not None}
+        client_ports = sorted({client_port for port, client_port in waiting if port in own_ports})
+        for start in range(0, len(client_ports), PORTS_PER_BATCH):
+            ports = client_ports[start : start + PORTS_PER_BATCH]
+            known = (port for port in ports if self._filter.find_element(table, DISCARDING, port) is not None)
+            deletions = [netfilter.delete_port(table, DISCARDING, port) for port in known]
+            self._filter.apply_batch([*deletions, *(netfilter.add_port(table, DISCARDING, port, DISCARD_MS) for port in ports)])
+        self._filter.apply_batch((netfilter.flush_chain(table, "hold"),))
 
     def close(self) -> None:
         """Close the connection to the kernel. The rules stay."""
         self._filter.close()
 
 
-def _other_traffic(ports: str) -> tuple[bytes, ...]:
-    return netfilter.not_tcp(), netfilter.source_port_not_in_set(ports)
+def _with_undelivered_data() -> set[tuple[int, int]]:
+    """Return the local and the remote port of each connection with unacknowledged data. One reading can miss a line if others change."""
+    ports = set()
+    for name in ("tcp", "tcp6") * 2:
+        with contextlib.suppress(FileNotFoundError), open(f"/proc/thread-self/net/{name}", "rb") as file:  # noqa: PTH123 - saves memory
+            ports |= {(int(local, 16), int(remote, 16)) for local, remote in _UNDELIVERED.findall(file.read())}
+    return ports
+
+
+def _other_traffic() -> tuple[bytes, ...]:
+    return netfilter.not_tcp(), netfilter.port_not_in_set(PORTS, is_source=True)
 
 
 def _without_data() -> tuple[bytes, ...]:

@@ -8,13 +8,13 @@ import struct
 
 from actions.netfilter import ACK, NETLINK_NETFILTER, SOL_NETLINK, SYN
 from actions.netlink_messages import error_number, pack_attribute, pack_message, split_attributes, split_messages
-from actions.redis.hold.ledger import Connection
+from actions.redis.hold.ledger import MAX_WAITING_PACKETS, Connection
 
 PACKET, VERDICT, CONFIGURE, VERDICT_UP_TO = range(0x300, 0x304)
 DROP, ACCEPT = 0, 1
 SO_RCVBUFFORCE = 33
 NETLINK_NO_ENOBUFS = 5
-MAX_PACKETS = 16384
+MAX_PACKETS = 2 * MAX_WAITING_PACKETS
 """The kernel drops further packets, and TCP sends them again."""
 BUFFER_BYTES = MAX_PACKETS * 1024
 HEADER_BYTES = 64
@@ -71,8 +71,8 @@ class PacketQueue:
             pass
         return [message for message in messages if message.startswith(_PACKET_TYPE, 4)]
 
-    def release(self, packet: Packet) -> None:
-        self._socket.send(self._verdicts[VERDICT, ACCEPT] + packet[_ID])
+    def decide(self, packet: Packet, verdict: int) -> None:
+        self._socket.send(self._verdicts[VERDICT, verdict] + packet[_ID])
 
     def decide_up_to(self, packet: Packet, verdict: int) -> None:
         """Give one verdict for this packet and all earlier ones."""

@@ -167,6 +167,7 @@ class RedisAdapter:
             await stay_ready(self._instance, self._spare)
             await self.read_inventory()
             await self._sync_upkeep.look_for_unix_clients()
+            await self._held.cover_new_ports()
 
     async def read_inventory(self) -> Inventory | None:
         inventory = await read_inventory(self._instance.local, self._peer_key_file, self._disabled_commands)
@@ -265,7 +266,7 @@ class RedisAdapter:
             await self._held.settle()
             await withdraw()
 
-        async with self._held.changing_role():
+        async with self._held.changing(), self._held.leaving_the_pause():
             offset = await Demote(self._instance, self._spare, Successor(successor, address), settle_and_withdraw).apply(guard)
             await self._held.end_after_demotion()
         self._reader.final_position = None if before is None else replace(before, lsn=max(before.lsn, offset))
@@ -274,7 +275,8 @@ class RedisAdapter:
     async def _stop(self, action: Stop, guard: Guard) -> Position | None:
         view = await self.read(self._instance.query_timeout_s)
         before = view.position
-        offset = await action.apply(guard)
+        async with self._held.leaving_the_pause():
+            offset = await action.apply(guard)
         final_position = self._reader.final_position = (
             None if offset is None or before is None else replace(before, lsn=max(before.lsn, offset))
         )
@@ -365,7 +367,7 @@ class RedisAdapter:
     ) -> None:
         before = await self._position() or Position(0, 0)
         action = Promote(self._instance, max([before.timeline, *(promotion.timeline for promotion in promotions)]) + 1)
-        async with self._held.changing_role():
+        async with self._held.changing():
             try:
                 await self._held.wait_for(sync_names or ())
             except CannotHold:
@@ -391,8 +393,9 @@ class RedisAdapter:
 
     async def set_sync_names(self, names: tuple[str, ...], guard: Guard) -> None:
         await guard.step("set_sync_names")
-        guard.permit()
-        await self._held.wait_for(names)
+        async with self._held.changing():
+            guard.permit()
+            await self._held.wait_for(names)
 
     async def close(self) -> None:
         await cancel_and_wait(*self._loops)

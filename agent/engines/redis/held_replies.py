@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 from dataclasses import replace
 
 from actions.base import ActionError
-from actions.redis.hold.control import CannotHold, HolderControl
+from actions.redis.hold.control import CannotHold, HolderControl, denial_in
 from actions.redis.hold.messages import NO_STANDBY, Hold, Request, Status
 from actions.redis.session import SpareSession
 from agent.decision.findings import Finding, Source, fault, warning
@@ -63,7 +63,7 @@ class HeldReplies:
         """Keep a holder running for as long as it is wanted, so that a promotion does not wait for its start."""
         now = SystemClock().now()
         is_due = not self._obstacle or self._prepare_at is None or has_passed(self._prepare_at, now)
-        if self._control is not None and self._is_wanted and is_due and not self._control.is_connected():
+        if self._control is not None and self._is_wanted and is_due and (self._obstacle or not self._control.is_connected()):
             self._prepare_at = now.after(RETRY_S)
             await self._observe()
         elif self._control is not None and not self._is_wanted and self._may_hold is False:
@@ -76,7 +76,7 @@ class HeldReplies:
         except CannotHold as error:
             self._obstacle = str(error)
             return None
-        self._obstacle = ""
+        self._obstacle = denial_in(status)
         self._may_hold = self._may_hold or status["hold"] is not None
         self.is_waiting = status["is_waiting"]
         return status
@@ -142,12 +142,37 @@ class HeldReplies:
     # ------------------------------------------------------------------ changes
 
     @contextlib.asynccontextmanager
-    async def changing_role(self) -> AsyncIterator[None]:
+    async def changing(self) -> AsyncIterator[None]:
+        """Keep polls and upkeep from changing the hold."""
         async with self._changing:
             try:
                 yield
             finally:
                 self.changes += 1
+
+    @contextlib.asynccontextmanager
+    async def leaving_the_pause(self) -> AsyncIterator[None]:
+        """Keep the holder from ending a pause of writes that the agent begins."""
+        await self._tell(Request(action="keep_pause"))
+        try:
+            yield
+        finally:
+            await self._tell(Request(action="own_pause"))
+
+    async def _tell(self, request: Request) -> None:
+        if self._control is not None and self._control.is_connected():
+            with contextlib.suppress(CannotHold):
+                await self._control.request(request)
+
+    async def cover_new_ports(self) -> None:
+        """Hold the replies on a port that was opened with CONFIG SET."""
+        async with self._changing:
+            status = await self._observe() if self._may_hold else None
+            if status is not None and (hold := status["hold"]) is not None and hold["run_id"] and self._control is not None:
+                with contextlib.suppress(ActionError):
+                    wanted = await self._describe_hold(hold["standby"])
+                    if wanted["run_id"] == hold["run_id"] and wanted != hold:
+                        await self._control.hold(wanted)
 
     async def wait_for(self, names: tuple[str, ...]) -> None:
         """Make the replies wait for the named member, or release them if there is none. Raises ActionError."""

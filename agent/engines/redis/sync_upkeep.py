@@ -24,7 +24,7 @@ TIMEOUT_S = 5.0
 RETRY_S = 60.0
 MIN_CLIENT_AGE_S = 5
 """A younger connection may be that of a check."""
-AGENT_COMMANDS = frozenset({*(command.decode() for command in COMMANDS_WITHOUT_DATA), "setrange", "replicaof", "psync", "sync"})
+AGENT_COMMANDS = frozenset({*(command.decode() for command in COMMANDS_WITHOUT_DATA), "setrange", "replicaof"})
 _CLIENT = re.compile(r" age=(\d+) .*?flags=(\S+) .*? cmd=([^\s|]+)")
 EVICTS = (
     "Redis evicts keys at maxmemory, which loses acknowledged writes in spite of `durability: sync`. Set maxmemory-policy to noeviction"

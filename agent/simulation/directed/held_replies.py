@@ -15,7 +15,7 @@ from agent.simulation.plan import Plan
 
 
 def held_plan(seed: int, *, appends: bool = True, **changes: object) -> Plan:
-    plan = default_plan(60.0, engine="redis", max_lag_bytes=1000, **changes)(seed)
+    plan = default_plan(60.0, engine="redis", **({"max_lag_bytes": 1000} | changes))(seed)
     return replace(plan, appends=appends, saves_every_s=None if appends else 2.0)
 
 
@@ -56,6 +56,17 @@ def third_member_is_ahead(scenario: Scenario) -> Script:
     holder.kill_service("it was out of memory")
     yield from scenario.wait_until(lambda: third.database.is_serving, 3.0)
     scenario.expect(third.database.is_serving, PROGRESS_AFTER_HEAL, "the member with the most data was not promoted")
+
+
+@directed("held-beyond-max-lag", plan=partial(held_plan, max_lag_bytes=3))
+def held_writes_exceed_max_lag(scenario: Scenario) -> Script:
+    """The primary records more than max_lag of writes whose replies are held, and dies. The standby has every acknowledged one."""
+    yield from scenario.wait_until_stable()
+    holder, standby, third = scenario.hosts_by_role()
+    scenario.partition(holder.name, [standby.name, third.name])
+    yield 2.2
+    holder.power_off()
+    yield from scenario.expect_other_primary(holder, "the complete standby was not promoted", within_s=10.0)
 
 
 @directed("held-standby-is-lost", plan=held_plan)

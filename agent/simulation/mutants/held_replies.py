@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from agent.decision import conditions
 from agent.decision.context import Context
-from agent.decision.election import confirmed_writes
+from agent.decision.election import candidate, confirmed_writes
 from agent.decision.lease import LeaseRecord
 from agent.decision.lease_record import CompleteServer
 from agent.decision.replication import durability, held_replies
@@ -69,7 +69,7 @@ def standby_follows_without_a_heartbeat() -> Patch:
 @mutant("held-any-replica-takes-over-by-force", violates=NO_ACKNOWLEDGED_LOSS, schedule="held-forced-takeover")
 def other_replica_takes_the_lease_by_force() -> Patch:
     """A replica other than the synchronous standby takes the lease from a primary that is still running."""
-    return patch_everywhere(conditions.may_take_by_force, lambda _: True)
+    return patch_all(patch_everywhere(conditions.may_take_by_force, lambda _: True), without_retraction())
 
 
 @mutant("held-earlier-epoch-counts", violates=NO_ACKNOWLEDGED_LOSS, schedule="held-successor-is-cut-off")
@@ -82,6 +82,12 @@ def servers_of_the_earlier_epoch_stay_complete() -> Patch:
 def whole_file_is_not_preferred() -> Patch:
     """The file of a primary that has only crashed is taken to end at its recorded position."""
     return patch_everywhere(held_replies.has_whole_file, lambda *_: False)
+
+
+@mutant("held-writes-count-as-lag", violates=PROGRESS_AFTER_HEAL, schedule="held-beyond-max-lag")
+def complete_standby_is_subject_to_max_lag() -> Patch:
+    """Writes that were never acknowledged make the synchronous standby ineligible."""
+    return patch_everywhere(candidate.has_all_acknowledged, lambda *_: False)
 
 
 @mutant("held-primary-looks-hung", violates=PROGRESS_AFTER_HEAL, schedule="held-strict-wait")

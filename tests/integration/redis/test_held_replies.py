@@ -6,7 +6,10 @@ import asyncio
 import contextlib
 import os
 import signal
+import socket
 import subprocess
+import sys
+from pathlib import Path
 
 import pytest
 
@@ -18,13 +21,21 @@ from agent.engines.redis import sync_upkeep
 from agent.engines.redis.probe import RedisProbe
 from tests.features import require_ipv6
 from tests.plugins.left_out import require_part
-from tests.polling import WAIT_LIMIT_S, eventually_async
+from tests.polling import WAIT_LIMIT_S, eventually_async, holds_async
 from tests.process_state import is_alive
 from tests.servers.held_redis import ADDRESSES, GUARD, IPV6_ADDRESS, PASSWORD, PLAIN_PORT, PORTS, Client, HeldRedis, socket_from
 from tests.servers.network_namespace import own_loopback
 from tests.servers.redis_member import ON_BOTH
 
 pytestmark = pytest.mark.extended
+
+CONNECTING = """
+import socket, sys
+while True:
+    with socket.socket() as attempt:
+        attempt.setblocking(False)
+        attempt.connect_ex((sys.argv[1], int(sys.argv[2])))
+"""
 
 
 @pytest.fixture(autouse=True)
@@ -292,7 +303,7 @@ async def test_standby_that_the_holder_cannot_query_is_no_candidate(group):
         await group.c.ask("CLIENT", "KILL", "TYPE", "normal")
         view = await group.a.read()
         is_streaming = next(replica.streaming for replica in view.replicas if replica.name == "c")
-        return not is_streaming and any("cannot query the Redis of c (the server replied NOPERM)" in f.sentence for f in view.findings)
+        return not is_streaming and any("cannot query the Redis of c" in f.sentence and "NOPERM" in f.sentence for f in view.findings)
 
     await eventually_async(is_reported)
 
@@ -322,3 +333,113 @@ async def test_client_on_the_unix_socket_is_a_finding(redis_binary, tmp_path_fac
         view = await group.a.read()
         client.writer.close()
     assert ([finding.name for finding in view.findings], view.has_unprotected_commits) == (["unix_socket"], True)
+
+
+async def test_clients_that_give_up_do_not_fill_the_queue(group):
+    client = await group.connect()
+    with group.b.frozen():
+        client.send("RPUSH jobs one")
+        assert await client.is_silent()
+        for _ in range(50):
+            impatient = await group.connect()
+            impatient.send("LLEN jobs")
+            await asyncio.sleep(0.005)
+            impatient.writer.transport.abort()
+
+        async def is_nearly_empty():
+            await group.connect()
+            return int(Path("/proc/thread-self/net/netfilter/nfnetlink_queue").read_text().split()[2]) < 25
+
+        await eventually_async(is_nearly_empty)
+    assert await client.line() == ":1"
+
+
+async def test_holder_is_replaced_while_clients_keep_connecting(group):
+    with subprocess.Popen([sys.executable, "-c", CONNECTING, ADDRESSES["a"], str(PORTS["a"])]) as clients:  # noqa: ASYNC220
+        try:
+            await asyncio.sleep(0.3)
+            os.kill(group.a.adapter.crash_indicator_pid(), signal.SIGKILL)
+            view = await group.a.read()
+        finally:
+            clients.kill()
+    assert (view.sync_names, view.can_hold_replies) == (("b",), True)
+
+
+async def test_late_reply_on_a_second_port_is_discarded_by_the_next_agent(redis_binary, tmp_path_factory):
+    async with HeldRedis(redis_binary, tmp_path_factory.mktemp("h"), tls=True).running() as group:
+        client = await group.connect(port=PLAIN_PORT)
+        with group.b.frozen():
+            client.send("RPUSH jobs one")
+            assert await client.is_silent()
+            holder = group.a.adapter.crash_indicator_pid()
+            await group.a.adapter.close()
+            await group.a.adapter.fence(GUARD)
+            await eventually_async(lambda: not is_alive(holder))
+            group.a.start_adapter()
+            await group.a.read()
+            with pytest.raises(ConnectionResetError):
+                await client.line()
+
+
+async def test_port_that_is_opened_later_is_held_too(redis_binary, tmp_path_factory):
+    async with HeldRedis(redis_binary, tmp_path_factory.mktemp("h"), tls=True).running() as group:
+        await group.a.ask("CONFIG", "SET", "port", PLAIN_PORT + 1)
+        await group.a.adapter._examine()
+        await assert_held_until_confirmed(group, await group.connect(port=PLAIN_PORT + 1))
+
+
+async def test_large_reply_before_quit_arrives_whole_after_a_discard(group):
+    await group.a.adapter.fence(GUARD)
+    await group.a.read()
+    await group.a.adapter.start(GUARD)
+    await group.a.adapter.promote((), (), GUARD)
+    await group.a.ask("SETRANGE", "large", 500_000, "x")
+    with socket.socket() as client:
+        client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+        client.settimeout(WAIT_LIMIT_S)
+        client.connect((ADDRESSES["a"], PORTS["a"]))
+        client.sendall(f'AUTH "{PASSWORD}"\r\nGET large\r\nQUIT\r\n'.encode())
+        await asyncio.sleep(0.3)
+        with client.makefile("rb") as replies:
+            assert replies.read().endswith(b"x\r\n+OK\r\n")
+
+
+async def test_slow_successor_does_not_let_writes_resume_during_a_switchover(group):
+    client, late_client = await group.connect(), await group.connect()
+
+    async def withdraw():
+        late_client.send("RPUSH jobs two")
+        await asyncio.sleep(0.3)
+
+    group.b.signal(signal.SIGSTOP)
+    client.send("RPUSH jobs one")
+    await eventually_async(lambda: _has_length(group.a, 1))
+    asyncio.get_running_loop().call_later(0.5, group.b.signal, signal.SIGCONT)
+    await group.a.adapter.hand_over("b", withdraw, GUARD)
+    assert await client.line() == ":1"
+    assert await group.a.ask("LLEN", "jobs") == 1
+
+
+async def test_login_without_client_list_is_an_obstacle(group):
+    await group.a.ask("ACL", "SETUSER", "default", "-client|list")
+
+    async def cannot_hold():
+        return (await group.a.read()).can_hold_replies is False
+
+    await eventually_async(cannot_hold)
+    await group.a.adapter.set_sync_names((), GUARD)
+    await group.a.adapter._held._observe()
+    await holds_async(cannot_hold, 0.5)
+    assert "may not run CLIENT LIST" in (await group.a.read()).findings[-1].sentence
+
+
+@pytest.mark.parametrize("redis_binary", ["Valkey"], indirect=True)
+async def test_replica_with_two_channels_connects_while_replies_are_held(group):
+    client = await group.connect()
+    await group.b.adapter.fence(GUARD)
+    client.send("RPUSH jobs one")
+    await group.b.adapter.start(GUARD)
+    for member in (group.a, group.b):
+        await member.ask("CONFIG", "SET", "dual-channel-replication-enabled", "yes")
+    await group.b.adapter.follow("a", GUARD)
+    assert await client.line() == ":1"

@@ -111,6 +111,8 @@ class Holder:
             self._keeps_pause_until_s = time.monotonic() + KEEP_PAUSE_S if action == "keep_pause" else 0.0
         elif action == "observe":
             self._observe()
+        elif action == "report":
+            self._verify_rules()
         else:
             is_of_unknown_server = self.hold is not None and not self.hold["run_id"]
             self._filter.end(discards=action == "discard" or is_of_unknown_server)

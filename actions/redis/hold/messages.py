@@ -44,12 +44,13 @@ class Hold(TypedDict):
 
 
 class Request(TypedDict):
-    """`release` ends a hold by sending the replies, and `discard` so that they can never arrive. `observe` also queries the servers.
+    """`release` ends a hold by sending the replies, and `discard` so that they can never arrive.
 
+    `observe` queries the servers, whose answers are in the status of a later request, such as `report`.
     From `keep_pause` until `own_pause`, the holder does not end a pause of writes.
     """
 
-    action: Literal["configure", "hold", "release", "discard", "observe", "keep_pause", "own_pause"]
+    action: Literal["configure", "hold", "release", "discard", "observe", "report", "keep_pause", "own_pause"]
     primary: NotRequired[Endpoint]
     members: NotRequired[dict[str, Endpoint]]
     hold: NotRequired[Hold]

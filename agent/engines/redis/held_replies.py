@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator
 from dataclasses import replace
+from typing import Literal
 
 from actions.base import ActionError
 from actions.redis.hold.control import CannotHold, HolderControl, denial_in
@@ -69,10 +70,10 @@ class HeldReplies:
         elif self._control is not None and not self._is_wanted and self._may_hold is False:
             self._control.close()
 
-    async def _observe(self) -> Status | None:
+    async def _observe(self, action: Literal["observe", "report"] = "observe") -> Status | None:
         assert self._control is not None
         try:
-            status = await self._control.request(Request(action="observe"))
+            status = await self._control.request(Request(action=action))
         except CannotHold as error:
             self._obstacle = str(error)
             return None
@@ -86,13 +87,22 @@ class HeldReplies:
 
     # ------------------------------------------------------------------ polls
 
+    async def begin_poll(self, *, is_primary: bool) -> None:
+        """Have the holder of a primary query the servers now, so that `applied_to` does not get the answers of the previous poll."""
+        if is_primary and self._is_in_use:
+            await self._observe()
+
+    @property
+    def _is_in_use(self) -> bool:
+        return bool(self._may_hold) or (self._is_wanted and self._obstacle == "")
+
     async def applied_to(self, view: ServiceView, changes: int) -> ServiceView:
         """Return the view with the state of the hold, and end a hold whose primary is gone. `changes` is from before the poll."""
         if self._may_hold is None and self._control is not None:
             self._may_hold = await self._control.has_rules()
         self.is_waiting = False
-        if view.state is ServiceState.PRIMARY and (self._may_hold or (self._is_wanted and self._obstacle == "")):
-            view = self._with_status(view, await self._observe())
+        if view.state is ServiceState.PRIMARY and self._is_in_use:
+            view = self._with_status(view, await self._observe("report"))
         elif self._may_hold and changes == self.changes and not self._changing.locked() and _is_no_primary(view):
             with contextlib.suppress(ActionError, TimeoutError):
                 await self._discard(is_running=view.state is ServiceState.STANDBY)

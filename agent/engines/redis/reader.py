@@ -168,6 +168,7 @@ class RedisReader:
         except (ValueError, KeyError):
             return ServiceView(ServiceState.UNKNOWN, sentence="the server did not send a valid Redis response to INFO")
         info_s = observer_elapsed_s(asked_at, self._clock.now())
+        await self._held.begin_poll(is_primary=facts.role is Role.MASTER)
         self._responded_process = process
         self._was_primary = facts.role is Role.MASTER
         self._signs.note_response()

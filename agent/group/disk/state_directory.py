@@ -39,7 +39,7 @@ HIGH_WATER_TIMEOUT_S = 0.2
 """The timeout for saving only the high-water mark. Each renewal waits for it before arming the watchdog, and a disk may hang."""
 NEWER_FIELDS = (
     *("joined_epoch", "recovered_epoch", "site", "move_epoch", "seen_timeline"),
-    *("acknowledged", "overrides", "has_unprotected_commits", "lost_bytes", "required", "lossless_since"),
+    *("acknowledged", "overrides", "has_unprotected_commits", "lost_bytes", "required", "lossless_since", "complete_servers"),
 )
 """The fields of a state and of its lease records that version 0.1 does not know."""
 

@@ -6,9 +6,7 @@ import asyncio
 import fcntl
 import json
 import signal
-import subprocess
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any
 
@@ -19,11 +17,11 @@ from actions.postgres.files import waiting_for_archive
 from agent.demo.cluster import MEMBERS
 from agent.demo.throwaway_postgres import chown_to_os_user
 from agent.reporting.backup_status import BackupStatus
-from tests.features import require_mounts
 from tests.polling import eventually_async
 from tests.servers.backed_up_group import BackedUpGroup, backed_up_group
 from tests.servers.pgbackrest import Repositories
 from tests.servers.seaweedfs import SeaweedFS
+from tests.servers.small_disk import small_file_system
 
 pytestmark = [pytest.mark.extended, pytest.mark.timeout(900)]
 
@@ -287,19 +285,6 @@ async def test_backup_reads_from_a_standby_and_falls_back_to_the_primary(postgre
             with main.config(leader).open("a") as config:
                 config.write("[global:backup]\nio-timeout=10\n")  # how long pgBackRest tries to connect
             assert await back_up() == (False, True)
-
-
-@contextmanager
-def small_file_system(directory: Path, size_mib: int) -> Iterator[None]:
-    directory.mkdir()
-    mount = ("/bin/mount", "-t", "tmpfs", "-o", f"size={size_mib}m", "none", str(directory))
-    require_mounts()
-    subprocess.run(mount, check=True)
-    try:
-        chown_to_os_user(directory)
-        yield
-    finally:
-        subprocess.run(("/bin/umount", "--lazy", str(directory)), check=True)
 
 
 async def test_full_repository_is_reported_and_keeps_its_backups(postgres_bin: Path) -> None:

@@ -86,7 +86,7 @@ def test_each_expression_produces_the_expected_nft_rule(client: Netfilter) -> No
         (Hook.OUTPUT, netfilter.tcp_port(5432, Hook.OUTPUT) + netfilter.port_in_set("open", Hook.OUTPUT) + netfilter.accept()),
         (Hook.OUTPUT, netfilter.loopback(Hook.OUTPUT) + netfilter.accept()),
         (Hook.OUTPUT, netfilter.peer_traffic(v6, (vip, v6), Hook.OUTPUT) + netfilter.accept()),
-        (Hook.OUTPUT, netfilter.tcp_port(5432, Hook.OUTPUT) + netfilter.tcp_reset() + netfilter.accept()),
+        (Hook.OUTPUT, netfilter.tcp_port(5432, Hook.OUTPUT) + netfilter.tcp_flag(netfilter.RST) + netfilter.accept()),
     ]
     client.apply_batch((*table_setup(), *(netfilter.new_rule(TABLE, "in" if hook is Hook.INPUT else "out", rule) for hook, rule in rules)))
     text = [row.strip() for row in ruleset().splitlines()]

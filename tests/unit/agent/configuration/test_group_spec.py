@@ -43,10 +43,12 @@ def test_only_on_diverged_rejoin_discards_lost_writes(base: str, yaml_text: str,
         ("postgres", "a: {}, b: {nosync: true}", "async"),
         ("postgres", "a: {}, b: {nosync: true}, c: {priority: 0}", "async"),
         ("postgres", "a: {nosync: true}, b: {nosync: true}", "async"),
-        ("redis", "a: {}, b: {}", "async"),
+        ("redis", "a: {}, b: {}", "sync"),
+        ("redis", "a: {}", "async"),
+        ("redis", "a: {}, b: {nosync: true}", "async"),
     ],
 )
-def test_postgres_is_sync_by_default_unless_nosync_would_leave_no_failover(engine: str, members: str, durability: str) -> None:
+def test_a_database_is_sync_by_default_unless_nosync_would_leave_no_failover(engine: str, members: str, durability: str) -> None:
     nodes = ", ".join(f"{name}: {{address: 192.0.2.{n}, api: '192.0.2.{n}:8480'}}" for n, name in enumerate("abc", 1))
     section = "postgres: {data_dir: /srv/pg, socket_dir: /run}" if engine == "postgres" else "redis: {data_dir: /srv/r, config_file: /r}"
     text = f"coordination: {{etcd: {{}}}}\nnodes: {{{nodes}}}\ngroups: {{main: {{engine: {engine}, members: {{{members}}}, {section}}}}}"

@@ -48,6 +48,10 @@ MEMBER = MemberView(
     reads_required=True,
     is_overloaded=True,
     outage_start_wall_s=3.5,
+    run_id="run",
+    is_cache=True,
+    can_hold_replies=False,
+    reads_complete_servers=True,
 )
 STORED = b"""
 {"beat":1,"incarnation":"life-1","state":"standby","position":{"timeline":2,"lsn":7},"history":[{"timeline":1,"switch_lsn":3}],
@@ -74,7 +78,7 @@ STORED = b"""
 "findings":[{"name":"warning","node":"","state":"failed",
 "severity":"critical","group":"","subject":"","sentence":"warning","consequence":"","remedy":"","since_wall_s":0.0,"member":"",
 "source":"server","is_pending":false}],"lease_expiry":"late","leader_required":{"timeline":2,"lsn":6},"reads_required":true,
-"is_overloaded":true,"outage_start_wall_s":3.5}
+"is_overloaded":true,"outage_start_wall_s":3.5,"run_id":"run","is_cache":true,"can_hold_replies":false,"reads_complete_servers":true}
 """
 
 

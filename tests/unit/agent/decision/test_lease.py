@@ -32,6 +32,7 @@ from agent.decision.lease import (
     with_attempt,
     without_attempt,
 )
+from agent.decision.lease_record import CompleteServer
 from agent.decision.transaction import Entry, Operation, Verb
 from agent.toolkit.instant import Instant
 
@@ -103,6 +104,7 @@ records = st.builds(
     debts=st.lists(st.builds(Debt, integers, names, seconds, names, names), max_size=4).map(tuple),
     system_identifier=st.none() | names,
     cause=names,
+    complete_servers=st.none() | st.lists(st.builds(CompleteServer, names, names, names), max_size=3).map(tuple),
 )
 
 

@@ -87,7 +87,7 @@ async def test_master_at_the_last_known_address_of_an_unresolvable_name_is_unkno
 
 @pytest.mark.parametrize(("error_number", "writable"), [(errno.ENETUNREACH, False), (errno.EHOSTUNREACH, False), (errno.EMFILE, None)])
 async def test_unreachable_leader_is_not_writable(monkeypatch: pytest.MonkeyPatch, error_number: int, writable: bool | None) -> None:
-    async def open_connection(*_: object) -> None:
+    async def open_connection(*_: object, **_options: object) -> None:
         raise OSError(error_number, "words")
 
     monkeypatch.setattr(asyncio, "open_connection", open_connection)

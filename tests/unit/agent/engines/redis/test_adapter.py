@@ -46,9 +46,9 @@ async def test_stopped_server_can_be_read_sealed_and_fenced(service: RedisAdapte
     await service.close()
 
 
-async def test_synchronous_standbys_are_refused(service: RedisAdapter) -> None:
+async def test_replies_cannot_wait_for_a_member_at_the_same_address(service: RedisAdapter) -> None:
     await service.set_sync_names((), GUARD)
-    with pytest.raises(ActionError, match="acknowledges a write before any replica has it"):
+    with pytest.raises(ActionError, match="no member at another host's address"):
         await service.set_sync_names(("r2",), GUARD)
 
 

@@ -13,7 +13,7 @@ import pytest
 import structlog
 
 from agent.decision.high_water_mark import HighWaterMark, TimedMark
-from agent.decision.lease_record import Acknowledged, LeaseRecord, LeaseState, Override, Position, Terms
+from agent.decision.lease_record import Acknowledged, CompleteServer, LeaseRecord, LeaseState, Override, Position, Terms
 from agent.group.disk import state_directory as node_state
 from agent.group.disk.state_directory import GroupState, OwnPromotion, SentVote, StateDirectory, TakeoverIntent, Writer
 from agent.toolkit.files import StorageError
@@ -250,6 +250,13 @@ async def test_a_leaders_state_has_no_field_that_version_0_1_rejects(path: Path,
     assert set(raw) == set(FIELDS_OF_0_1.split())
     assert set(raw["kept_records"][0]) == set(RECORD_FIELDS_OF_0_1.split())
     assert open_state_dir().load("pg") == replace(state, writer=WRITER)
+
+
+async def test_a_kept_record_keeps_its_complete_servers(open_state_dir: OpenStateDir) -> None:
+    """Without them, a restarted leader would renew a record which claims that the sync set has the writes on disk."""
+    record = replace(RECORD, sync_set=("b",), complete_servers=(CompleteServer("a", "run-a", "boot"), CompleteServer("b", "run-b")))
+    await open_state_dir().save("pg", replace(FULL_STATE, kept_records=(record,)), durable=True)
+    assert open_state_dir().load("pg").kept_records == (record,)
 
 
 async def test_the_state_after_a_recovery_and_a_site_move_is_kept(open_state_dir: OpenStateDir) -> None:

@@ -70,6 +70,7 @@ bench: install  ## benchmark the simulator, and quorate against other tools; nee
 	@$(VENV)/python -m tests.bench run --publish $(ARGS)
 	@$(VENV)/python -m tests.bench.busy --publish
 	@$(VENV)/python -m tests.bench.commits
+	@$(VENV)/python -m tests.bench.replies
 	@$(VENV)/python -m tests.bench.trouble --publish
 	@$(VENV)/python -m tests.bench.resource_usage --peers
 

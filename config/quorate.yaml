@@ -352,9 +352,9 @@ groups:                                # failover groups, each with one lease an
                                        # then steps down or is replaced by a forced takeover (never in a group of two voters, which has no
                                        # majority against the leader)
       forced_takeovers: 3              # maximum forced takeovers per hour; after that, none until `quorate resume GROUP`
-    durability: sync                   # sync: commits wait for every standby in the sync set. async: a failover can lose the last ones.
-                                       # Redis never waits; with sync, no failover loses a write that WAIT confirmed (docs/redis.md).
-                                       # Default: async for Redis, and for Postgres if all of a leader's candidates have nosync
+    durability: sync                   # sync: a write is acknowledged once the sync set has it. async: a failover can lose the last ones.
+                                       # Default: sync, except for a Redis that evicts keys (docs/redis.md), and where it is impossible,
+                                       # as if all of a leader's candidates have nosync
     max_lag: 1MiB                      # maximum replication lag of a failover candidate, if commits do not wait for it
     on_crash: failover                 # failover or restart: action of the leader when its service crashes
     restart_timeout: 10s               # with on_crash: restart, time allowed before the leader releases the lease

@@ -322,44 +322,19 @@ class Context:
         acquired_at = None if self.held_lease is None else self.held_lease.acquired_at
         held_s = math.inf if acquired_at is None else observer_elapsed_s(acquired_at, self.now)
         heartbeats = quorum.last_heartbeats(self.view, self.now)
-        crash_loss = None if self._has_best_file(record) else self.engine.loss(self.view.service, heartbeats, record, held_s)
-        loss = crash_loss or acknowledged.data_loss(self.view, record, candidates, self.engine, self.now)
+        released = self.record_for_release(record)
+        has_best_file = held_replies.has_best_file(self.view, released, self.now)
+        loss = None if has_best_file else self.engine.loss(self.view.service, heartbeats, record, held_s)
+        loss = loss or acknowledged.data_loss(self.view, record, candidates, self.engine, self.now)
         if loss is not None or override is not None:
             return loss
-        loss = self._loss_of_acknowledged_writes(record) or self._unchecked_loss(record)
+        loss = held_replies.data_loss(self.view, released, self.engine, self.now)
+        loss = loss or confirmed_writes.unchecked_loss(self.view, record, self.now)
         return loss or confirmed_writes.loss_since_election(self.view, record, self.engine, self.now)
-
-    def _has_best_file(self, record: LeaseRecord) -> bool:
-        """Return whether this Redis has restarted with its whole file, and no complete server is left that it could be compared with."""
-        record = self.record_for_release(record)
-        members = self.view.members
-        has_whole_file = record.holds_replies and held_replies.has_whole_file(members[self.view.node], record)
-        return has_whole_file and not held_replies.has_complete_standby(self.group, record, members, self.now)
-
-    def _loss_of_acknowledged_writes(self, record: LeaseRecord) -> Loss | None:
-        doubt = self.doubt_about_local_data(self.record_for_release(record)) if self.state is ServiceState.STANDBY else None
-        return None if doubt is None else Loss(f"Redis has restarted, and {doubt.sentence}", is_inconclusive=doubt.is_open)
-
-    def doubt_about_local_data(self, record: LeaseRecord) -> held_replies.Doubt | None:
-        members = self.view.members
-        return held_replies.doubt_about(members[self.view.node], self.group, record, members, self.engine, self.now)
-
-    def _unchecked_loss(self, record: LeaseRecord) -> Loss | None:
-        """Return a possible loss if this Redis has restarted, and cannot be compared with every replica as `sync` requires."""
-        was_elected = self.view.service.stopped_for_epoch is not None and record.lost_bytes == 0
-        newest = record.newest_promotion
-        has_led = newest is not None and newest.node == self.view.node
-        if not has_led or was_elected or self.state is not ServiceState.STANDBY:
-            return None
-        doubt = confirmed_writes.missing_replicas(self.group, record, self.view.node, self.view.members, self.now)
-        return None if doubt is None else Loss(f"Redis has restarted, and {doubt.sentence}", is_inconclusive=True)
 
     @property
     def keeps_sync_set(self) -> bool:
-        """Return whether this leader's service is read-only, and a sync set from before its restart may still be in force.
-
-        That does not matter for Redis, whose reads wait for the standby too.
-        """
+        """Return whether this leader's Postgres is read-only, and a sync set from before its restart may still be in force."""
         held_lease = self.held_lease
         if held_lease is None or self.state is not ServiceState.STANDBY or not self.engine.survives_a_crash:
             return False
@@ -755,8 +730,7 @@ class Context:
         excluded_names = not_running.union(self.view.service.impersonated)  # only a running standby can report its delay
         group = candidate.with_only_candidate(self.group, self.target_awaiting_sync)
         group = durability.with_delayed_as_nosync(group, self.view.members, excluded_names)
-        if not self.is_sync and group.durability is Durability.SYNC:
-            group = replace(group, durability=Durability.ASYNC)
+        group = group if self.is_sync else replace(group, durability=Durability.ASYNC)
         if self.is_handing_over:  # a standby in the preferred site would replace the successor in the sync set
             group = replace(group, sites=None)
         if self.unfit and self.target_awaiting_sync is None and not self.in_flight(StopService):

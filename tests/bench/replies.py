@@ -10,7 +10,7 @@ from __future__ import annotations
 import argparse
 import statistics
 import sys
-import time
+import threading
 from collections import defaultdict
 from pathlib import Path
 from typing import NamedTuple
@@ -71,7 +71,8 @@ def scenario(round_trip_ms):
 
 def measure(lab, round_trip_ms):
     """Yield the rate of each load."""
-    client, primary = lab.client.host, lab.members()[0]
+    client = lab.client.host
+    primary = lab.members()[0]
     for load in LOADS:
         is_slow = round_trip_ms and "lpush" in load.options
         requests = load.requests // (10 * round_trip_ms if is_slow else 1)
@@ -86,7 +87,7 @@ def holder_usage(lab):
     directories = (Path(f"/proc/{pid}") for pid in lab.members()[0].host.processes())
     holder = next(directory for directory in directories if b"reply-holder" in (directory / "cmdline").read_bytes())
     before_ns = int((holder / "schedstat").read_text().split()[0])
-    time.sleep(IDLE_S)
+    threading.Event().wait(IDLE_S)
     share = (int((holder / "schedstat").read_text().split()[0]) - before_ns) / 1e9 / IDLE_S
     return int((holder / "smaps_rollup").read_text().partition("\nPss:")[2].split()[0]) / 1024, share
 
@@ -101,7 +102,8 @@ def main() -> int:
     parser.add_argument("--round-trip", type=int, default=0, metavar="MS", help="delay the link to the replica")
     options = parser.parse_args()
     needs.use_cache()
-    plain, held = defaultdict(list), defaultdict(list)
+    plain = defaultdict(list)
+    held = defaultdict(list)
     with high_cpu_share(), Lab(scenario(options.round_trip), print_progress, coordinator="etcd", in_memory=True) as lab:
         lab.start()
         lab.client.stop()

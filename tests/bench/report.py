@@ -82,7 +82,7 @@ def comparison(results: Published) -> str:
     tables = (f"### {service.title}\n\n{table.comparison(service, cells)}" for service in SERVICES)
     settings = table.markdown(["tool", "defaults", "tuned"], _settings())
     sync = table.paragraph(
-        "quorate's Postgres is synchronous by default. *Sync* adds `synchronous_mode` for Patroni. The other rows are asynchronous."
+        "quorate is synchronous by default. *Sync* adds `synchronous_mode` for Patroni. The other rows are asynchronous."
     )
     image = f'<img src="images/{CHART.name}" width="{chart.WIDTH_PX}" alt="Bar chart of the write downtime under each tool">\n'
     return "\n".join((table.paragraph(" ".join(_describe_conditions(results))), image, *tables, f"### Settings\n\n{settings}", sync))

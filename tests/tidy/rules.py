@@ -15,7 +15,13 @@ from tests.tidy.code import Module
 MAX_FUNCTION_LINES = 60
 MAX_MODULE_LINES = 800
 
-MAY_READ_CLOCKS = ("agent/toolkit/clock.py", "agent/toolkit/polling.py", "agent/watchdog/", "agent/simulation/")
+MAY_READ_CLOCKS = (
+    "agent/toolkit/clock.py",
+    "agent/toolkit/polling.py",
+    "agent/watchdog/",
+    "agent/simulation/",
+    "actions/redis/hold/holder.py",
+)
 CLOCK_READERS = re.compile(
     r"time\.(time|monotonic|perf_counter|process_time|thread_time|clock_gettime)(_ns)?"
     r"|(datetime\.)?datetime\.(now|utcnow|today)|(datetime\.)?date\.today"

@@ -34,7 +34,9 @@ def split_replies(data: bytes, count: int) -> list[bytes] | None:
         if end < 0:
             return None
         if data[start] == ord("$"):
-            start, end = end + 2, end + 2 + int(data[start + 1 : end])
+            size = int(data[start + 1 : end])
+            start = end + 2
+            end = start + size
             if len(data) < end + 2:
                 return None
         replies.append(data[start:end])
@@ -73,7 +75,8 @@ class ServerConnection:
         """Return whether a request can be sent. If there is no connection, begin to open one."""
         if self._socket is None and not self._is_opening:
             if self._opened is not None:
-                (self._socket, self.run_id), self._opened = self._opened, None
+                self._socket, self.run_id = self._opened
+                self._opened = None
             elif now_s >= self.retry_at_s:
                 self._is_opening = True
                 self.retry_at_s = now_s + RECONNECT_DELAY_S

@@ -279,7 +279,8 @@ class Holder:
             return MAX_QUERY_INTERVAL_S
         commands = self._commands(now_s)
         self._reading = self._unread + self._echoes, commands
-        self._unread, self._echoes = [], []
+        self._unread = []
+        self._echoes = []
         self._is_listing_due = False
         primary.send(b"".join(commands), len(commands), now_s)
         if not primary.is_open:
@@ -345,7 +346,8 @@ class Holder:
             self._filter.exempt(replicas)
             self._exempt = replicas
             unread = [*self._unread, *self._echoes, *self._queue.read()]
-            self._unread, self._echoes = [], []
+            self._unread = []
+            self._echoes = []
             for packet in unread:
                 if describe(packet)[0] in replicas:
                     self._queue.decide(packet, ACCEPT)

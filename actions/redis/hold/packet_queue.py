@@ -11,7 +11,8 @@ from actions.netlink_messages import error_number, pack_attribute, pack_message,
 from actions.redis.hold.ledger import MAX_WAITING_PACKETS, Connection
 
 PACKET, VERDICT, CONFIGURE, VERDICT_UP_TO = range(0x300, 0x304)
-DROP, ACCEPT = 0, 1
+DROP = 0
+ACCEPT = 1
 SO_RCVBUFFORCE = 33
 NETLINK_NO_ENOBUFS = 5
 MAX_PACKETS = 2 * MAX_WAITING_PACKETS
@@ -83,7 +84,11 @@ def describe(packet: Packet) -> tuple[Connection, bool]:
     """Return the packet's connection, and whether the packet accepts that connection."""
     header = dict(split_attributes(packet[20:]))[10]
     if header[0] >> 4 == 4:
-        source, destination, tcp = header[12:16], header[16:20], header[4 * (header[0] & 15) :]
+        source = header[12:16]
+        destination = header[16:20]
+        tcp = header[4 * (header[0] & 15) :]
     else:
-        source, destination, tcp = header[8:24], header[24:40], header[40:]
+        source = header[8:24]
+        destination = header[24:40]
+        tcp = header[40:]
     return Connection(source, destination, tcp[:4]), len(tcp) > 13 and bool(tcp[13] & SYN)

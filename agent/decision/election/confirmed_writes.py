@@ -84,6 +84,17 @@ def must_report_again(name: str, upstream: str | None, group: GroupSpec, record:
     return is_forced and name not in (newest.node, record.holder) and upstream != record.holder
 
 
+def unchecked_loss(view: View, record: LeaseRecord, now: Instant) -> Loss | None:
+    """Return a possible loss if the local Redis has restarted, and cannot be compared with every replica as `sync` requires."""
+    was_elected = view.service.stopped_for_epoch is not None and record.lost_bytes == 0
+    newest = record.newest_promotion
+    has_led = newest is not None and newest.node == view.node
+    if not has_led or was_elected or view.service.state is not ServiceState.STANDBY:
+        return None
+    doubt = missing_replicas(view.group, record, view.node, view.members, now)
+    return None if doubt is None else Loss(f"Redis has restarted, and {doubt.sentence}", is_inconclusive=True)
+
+
 def loss_since_election(view: View, record: LeaseRecord, engine: Engine, now: Instant) -> Loss | None:
     """Return why this leader may lack a write that a replica has confirmed since a forced takeover, or None if it has them all."""
     group = view.group

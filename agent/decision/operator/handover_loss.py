@@ -23,7 +23,8 @@ def at_takeover(ctx: Context) -> int | None:
     if not ctx.engine.has_data or (record.protects_commits and ctx.view.node in (record.holder, *(record.sync_set or ()))):
         return 0
     is_compared = held_replies.has_complete_standby(ctx.group, record, ctx.view.members, ctx.now)
-    if record.holds_replies and is_compared and not ctx.is_holder_by_record and ctx.doubt_about_local_data(record) is None:
+    is_elected = record.holds_replies and is_compared and not ctx.is_holder_by_record
+    if is_elected and held_replies.doubt_about_local_data(ctx.view, record, ctx.engine, ctx.now) is None:
         return 0
     if record.state is LeaseState.VACATED and (record.heir, record.lost_bytes) == (ctx.view.node, 0):
         return 0

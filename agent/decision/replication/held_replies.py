@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from agent.decision.election.quorum import is_fresh
-from agent.decision.engine_contract import Engine
+from agent.decision.engine_contract import Engine, Loss
 from agent.decision.group import Durability, GroupSpec
 from agent.decision.lease import LeaseRecord, Position
 from agent.decision.lease_record import CompleteServer, boot_of
@@ -133,6 +133,22 @@ def has_whole_file(member: MemberView, record: LeaseRecord) -> bool:
     """Return whether the last primary has restarted without a reboot, so that its file has more than its recorded position shows."""
     boots = (server.boot for server in record.complete_servers or () if server.node == member.name)
     return boot_of(member.incarnation) in boots and member.name in _names(record) and _has_last_file(member, record)
+
+
+def has_best_file(view: View, record: LeaseRecord, now: Instant) -> bool:
+    """Return whether the local Redis has restarted with its whole file, and no complete server is left that it could be compared with."""
+    is_whole = record.holds_replies and has_whole_file(view.members[view.node], record)
+    return is_whole and not has_complete_standby(view.group, record, view.members, now)
+
+
+def data_loss(view: View, record: LeaseRecord, engine: Engine, now: Instant) -> Loss | None:
+    """Return the acknowledged writes that the local Redis, which holds the lease, may have lost in a restart."""
+    doubt = doubt_about_local_data(view, record, engine, now) if view.service.state is ServiceState.STANDBY else None
+    return None if doubt is None else Loss(f"Redis has restarted, and {doubt.sentence}", is_inconclusive=doubt.is_open)
+
+
+def doubt_about_local_data(view: View, record: LeaseRecord, engine: Engine, now: Instant) -> Doubt | None:
+    return doubt_about(view.members[view.node], view.group, record, view.members, engine, now)
 
 
 def has_complete_standby(group: GroupSpec, record: LeaseRecord, members: Mapping[str, MemberView], now: Instant) -> bool:

@@ -52,7 +52,8 @@ def _tls_files(tls: Tls) -> TlsFiles:
 
 def _endpoint(address: Address, tls: TlsFiles | None) -> Endpoint:
     socket = None if address.socket is None else str(address.socket)
-    user, password = address.login.user, address.login.password
+    user = address.login.user
+    password = address.login.password
     return Endpoint(host=address.host, port=address.port, socket=socket, source=address.source, user=user, password=password, tls=tls)
 
 

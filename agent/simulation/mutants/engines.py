@@ -155,7 +155,7 @@ def redis_sync_promotes_without_a_second_report() -> Patch:
 @mutant("redis-sync-restarts-alone", violates="no-acknowledged-loss", schedule="redis-restarts-without-its-confirmer")
 def redis_sync_promotes_a_restarted_primary() -> Patch:
     """In `sync`, a restarted primary is promoted although an unreachable replica may have later writes."""
-    return patch_member(Context, "_unchecked_loss", lambda _ctx, _record: None)
+    return patch_everywhere(confirmed_writes.unchecked_loss, lambda *_: None)
 
 
 @mutant("redis-demoted-comes-last", violates="no-acknowledged-loss", schedule="redis-successor-dies")

@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import replace
 
 from agent.decision import conditions
-from agent.decision.context import Context
 from agent.decision.election import candidate, confirmed_writes
 from agent.decision.lease import LeaseRecord
 from agent.decision.lease_record import CompleteServer
@@ -13,7 +12,7 @@ from agent.decision.replication import durability, held_replies
 from agent.decision.view import MemberView, View
 from agent.simulation.directed.redis import PROGRESS_AFTER_HEAL
 from agent.simulation.mutants.mutant import mutant
-from agent.simulation.mutants.patching import Patch, patch_all, patch_everywhere, patch_member
+from agent.simulation.mutants.patching import Patch, patch_all, patch_everywhere
 from agent.simulation.mutants.suspensions import without_retraction
 from agent.simulation.writes import NO_ACKNOWLEDGED_LOSS
 
@@ -27,7 +26,7 @@ def sync_set_is_ignored() -> Patch:
 @mutant("held-restarted-leader-does-not-wait", violates=NO_ACKNOWLEDGED_LOSS, schedule="held-standby-is-lost")
 def restarted_leader_trusts_its_file() -> Patch:
     """A leader whose Redis has restarted is promoted although its synchronous standby is unreachable."""
-    return patch_member(Context, "_loss_of_acknowledged_writes", lambda *_: None)
+    return patch_everywhere(held_replies.data_loss, lambda *_: None)
 
 
 @mutant("held-restart-is-unnoticed", violates=NO_ACKNOWLEDGED_LOSS, schedule="held-standby-forgets")

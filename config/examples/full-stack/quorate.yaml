@@ -35,7 +35,6 @@ groups:
   cache:
     engine: redis
     members: [node1, node2, node3]
-    durability: sync                      # a failover loses no write that WAIT has confirmed
     follows_leader:
       - vip: {address: 192.0.2.101/24}
     client: {host: 192.0.2.101, password_file: /etc/quorate/redis.password}

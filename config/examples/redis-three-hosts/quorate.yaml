@@ -1,7 +1,6 @@
 # yaml-language-server: $schema=../../schema.json
 # Three hosts, each with a Consul server, an agent and Redis 7 or Valkey, without Sentinel. If the primary or its host fails, the best
-# replica is promoted. Redis acknowledges a write before any replica has it, so a failover can lose the latest writes; clients that send
-# WAIT 1 rarely lose any.
+# replica is promoted. Each reply waits until a replica has the writes before it, so a failover loses no acknowledged write.
 # In each redis.conf, set `unixsocket`, `masterauth` and the three ACL users below. Only quorate may set `replicaof`.
 coordination:
   consul:

@@ -19,6 +19,7 @@ from actions.redis.hold.packet_queue import PacketQueue
 from agent.decision.view import ServiceState
 from agent.engines.redis import sync_upkeep
 from agent.engines.redis.probe import RedisProbe
+from agent.toolkit.polling import Polling
 from tests.features import require_ipv6
 from tests.plugins.left_out import require_part
 from tests.polling import WAIT_LIMIT_S, eventually_async, holds_async
@@ -51,6 +52,10 @@ async def group(redis_binary, tmp_path_factory):
         yield running
 
 
+def queued_packets():
+    return int(Path("/proc/thread-self/net/netfilter/nfnetlink_queue").read_text().split()[2])
+
+
 async def assert_held_until_confirmed(group, client):
     with group.b.frozen():
         client.send("INCR count")
@@ -78,7 +83,8 @@ async def test_replies_wait_on_the_tls_port_and_on_the_plain_one(redis_binary, t
 
 
 async def test_read_waits_only_if_it_could_show_an_unconfirmed_write(group):
-    writer, reader = await group.connect(), await group.connect()
+    writer = await group.connect()
+    reader = await group.connect()
     assert await writer.ask("RPUSH jobs one") == ":1"
     with group.b.frozen():
         assert await reader.ask("LLEN jobs") == ":1"
@@ -157,14 +163,13 @@ async def test_replica_connects_while_replies_are_held_and_clients_keep_writing(
     client = await group.connect()
 
     async def keep_writing():
-        while True:
+        async for _ in Polling(None, 0.001):
             client.send("INCR count")
-            await asyncio.sleep(0.001)
 
     await group.b.adapter.fence(GUARD)
     writing = asyncio.create_task(keep_writing())
     try:
-        await asyncio.sleep(0.5)
+        assert await client.is_silent()
         await group.b.adapter.start(GUARD)
         await group.b.adapter.follow("a", GUARD)
         assert await client.line() == ":1"
@@ -289,7 +294,7 @@ async def test_switchover_answers_every_write_that_it_keeps(group):
     await eventually_async(lambda: answered > 200)
     holder = group.a.adapter.crash_indicator_pid()
     os.kill(holder, signal.SIGSTOP)
-    await asyncio.sleep(0.1)
+    await eventually_async(lambda: queued_packets() >= len(clients))
     asyncio.get_running_loop().call_later(0.2, os.kill, holder, signal.SIGCONT)
     await group.a.adapter.hand_over("b", withdraw, GUARD)
     await asyncio.wait_for(asyncio.gather(*writers), WAIT_LIMIT_S)
@@ -343,12 +348,12 @@ async def test_clients_that_give_up_do_not_fill_the_queue(group):
         for _ in range(50):
             impatient = await group.connect()
             impatient.send("LLEN jobs")
-            await asyncio.sleep(0.005)
+            await group.a.ask("PING")  # by now the server has replied
             impatient.writer.transport.abort()
 
         async def is_nearly_empty():
             await group.connect()
-            return int(Path("/proc/thread-self/net/netfilter/nfnetlink_queue").read_text().split()[2]) < 25
+            return queued_packets() < 25
 
         await eventually_async(is_nearly_empty)
     assert await client.line() == ":1"
@@ -357,7 +362,7 @@ async def test_clients_that_give_up_do_not_fill_the_queue(group):
 async def test_holder_is_replaced_while_clients_keep_connecting(group):
     with subprocess.Popen([sys.executable, "-c", CONNECTING, ADDRESSES["a"], str(PORTS["a"])]) as clients:  # noqa: ASYNC220
         try:
-            await asyncio.sleep(0.3)
+            await holds_async(lambda: clients.poll() is None, 0.3)
             os.kill(group.a.adapter.crash_indicator_pid(), signal.SIGKILL)
             view = await group.a.read()
         finally:
@@ -399,17 +404,19 @@ async def test_large_reply_before_quit_arrives_whole_after_a_discard(group):
         client.settimeout(WAIT_LIMIT_S)
         client.connect((ADDRESSES["a"], PORTS["a"]))
         client.sendall(f'AUTH "{PASSWORD}"\r\nGET large\r\nQUIT\r\n'.encode())
-        await asyncio.sleep(0.3)
+        client.recv(1, socket.MSG_PEEK)
+        await holds_async(lambda: group.a.ask("PING"), 0.3)  # until the server has closed its socket
         with client.makefile("rb") as replies:
             assert replies.read().endswith(b"x\r\n+OK\r\n")
 
 
 async def test_slow_successor_does_not_let_writes_resume_during_a_switchover(group):
-    client, late_client = await group.connect(), await group.connect()
+    client = await group.connect()
+    late_client = await group.connect()
 
     async def withdraw():
         late_client.send("RPUSH jobs two")
-        await asyncio.sleep(0.3)
+        assert await late_client.is_silent()
 
     group.b.signal(signal.SIGSTOP)
     client.send("RPUSH jobs one")

@@ -52,7 +52,8 @@ class Workers:
         self._record(append._replace(completed_ns=now_ns(), outcome=Outcome.ACKNOWLEDGED))
 
     async def _read(self, session, member, _):
-        key, invoked_ns = draw_key(random.choice(READ_PERIODS)), now_ns()  # noqa: S311 (not used for security)
+        key = draw_key(random.choice(READ_PERIODS))  # noqa: S311 (not used for security)
+        invoked_ns = now_ns()
         commands = (("MULTI",), ("ROLE",), ("LRANGE", f"{KEY_PREFIX}{key}", 0, -1), ("EXEC",))
         session.send(*commands)
         role, values = [await session.read_reply(command[0]) for command in commands][-1]

@@ -30,6 +30,7 @@ SNIPPETS = {
     "node_postgres.js": ("node-postgres", "js"),
     "ioredis.js": ("ioredis", "js"),
     "bullmq.js": ("BullMQ", "js"),
+    "celery_tasks.py": ("Celery", "python"),
 }
 SENTINEL_CLIENTS = 11
 _LINE = re.compile(r"^([0-9.]+)\t([^\t\n]+)\t(ok|error)\t([0-9]+)\t(.*)\n", re.MULTILINE)
@@ -55,14 +56,18 @@ class Applications:
         (directory / "App.java").write_text((APPS / "App.java").read_text().replace("// SNIPPET", manual_script("JDBC", PAGE, "java")))
         java = ("-Xmx128m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-cp", f"{libraries}/jars/*")
         commands = {"python": [sys.executable, APPS / "app.py"], "node": [shutil.which("node"), APPS / "app.js"]}
-        if arguments[0] == "jobs":
-            del commands["python"]
         if arguments[0] in ("postgres", "sentinel"):
             commands["java"] = [shutil.which("java"), *java, directory / "App.java"]
         if arguments[0] == "sentinel":
             commands["go"] = [libraries / "go-redis-app"]
         paths = {"PYTHONPATH": libraries / "python", "NODE_PATH": libraries / "node_modules", "SNIPPETS": directory}
         settings = {name: str(path) for name, path in paths.items()} | dict(environment)
+        if arguments[0] == "jobs":
+            settings["PYTHONPATH"] += f":{directory}/importable"
+            (directory / "importable").mkdir()
+            (directory / "celery_tasks.py").rename(directory / "importable" / "celery_tasks.py")
+            worker = [sys.executable, "-P", "-m", "celery", "--app=celery_tasks", "worker", "--concurrency=1"]
+            host.start_unit("celery-worker", worker, directory / "celery-worker.log", settings, restart=False)
         self._logs = [directory / f"{arguments[0]}-{language}.log" for language in commands]
         for log, command in zip(self._logs, commands.values(), strict=True):
             host.start_unit(log.stem, [*map(str, command), *arguments], log, settings, restart=False)

@@ -28,7 +28,7 @@ servers() {
     fi
 
     password=$(cat /mnt/secrets/redis.password)
-    printf 'bind 0.0.0.0\nrequirepass %s\nmasterauth %s\nappendonly yes\n' "$password" "$password" >> /etc/redis/redis.conf
+    printf 'bind 0.0.0.0\nrequirepass %s\nmasterauth %s\n' "$password" "$password" >> /etc/redis/redis.conf
 
     install -D -m 644 /mnt/shop.py /opt/shop/shop.py
     unit shop '/opt/quorate/bin/python3 /opt/shop/shop.py'

@@ -13,7 +13,6 @@ import redis
 PORT = 8000
 POSTGRES = "host=192.0.2.100 dbname=shop user=shop connect_timeout=2"
 REDIS = "192.0.2.101"
-WAIT_MS = 1000
 MAX_ATTEMPTS = 20
 
 
@@ -24,11 +23,9 @@ class Shop(ThreadingHTTPServer):
         self._redis = redis.Redis(REDIS, password=Path("/etc/quorate/redis.password").read_text(encoding="ascii").strip())
         self._idle: queue.LifoQueue[psycopg.Connection] = queue.LifoQueue()
 
-    def store(self, order: int) -> bool:
-        """Return whether the order is committed in Postgres, and a Redis replica has confirmed it."""
+    def store(self, order: int) -> None:
         self._insert(order)
-        _, replicas = self._redis.pipeline(transaction=False).sadd("orders", order).wait(1, WAIT_MS).execute()
-        return bool(replicas)
+        self._redis.sadd("orders", order)
 
     def _insert(self, order: int) -> None:
         """Use an idle connection. One that a failover has closed is dropped, as a pool would do."""
@@ -56,10 +53,11 @@ class Handler(BaseHTTPRequestHandler):
 
     def do_POST(self) -> None:
         try:
-            is_stored = self.server.store(int(self.path.removeprefix("/orders/")))
+            self.server.store(int(self.path.removeprefix("/orders/")))
         except (psycopg.Error, redis.RedisError):
-            is_stored = False
-        self._reply(HTTPStatus.OK if is_stored else HTTPStatus.SERVICE_UNAVAILABLE)
+            self._reply(HTTPStatus.SERVICE_UNAVAILABLE)
+        else:
+            self._reply(HTTPStatus.OK)
 
     def _reply(self, status: HTTPStatus) -> None:
         self.send_response_only(status)

@@ -39,14 +39,17 @@ const scenarios = {
   },
   redis() {
     useRedis("ioredis", snippet("ioredis", "client").client);
-    const { addJob, startWorker } = snippet("bullmq", "addJob, startWorker");
-    repeat("BullMQ", (number) => addJob(`job-${number}`, { number }, jobOptions(number)));
+    const { queue, startWorker } = snippet("bullmq", "queue, startWorker");
+    repeat("BullMQ", (number) => queue.add("send", { number }, { ...jobOptions(number), jobId: `job-${number}` }));
     startWorker(async (job) => log("BullMQ: worker", "ok", job.data.number));
   },
-  // Fills a queue that has no worker, and then keeps adding jobs.
-  jobs(count) {
-    const { addJob } = snippet("bullmq", "addJob");
-    repeat("BullMQ", (number) => addJob(`job-${number}`, { number }), (number) => (number < count ? 0 : 20));
+  // Fills the queue, and then keeps adding jobs until a file exists. Each job writes to Postgres.
+  jobs(count, stopFile) {
+    const { queue, startWorker } = snippet("bullmq", "queue, startWorker");
+    const pauseMs = (number) => (require("fs").existsSync(stopFile) ? 3600e3 : number < count ? 0 : 100);
+    repeat("BullMQ", (number) => queue.add("send", { number }), pauseMs);
+    const pool = new (require("pg").Pool)({ host: "192.0.2.101", connectionTimeoutMillis: 2000 }).on("error", ignore);
+    startWorker((job) => pool.query("INSERT INTO done VALUES ('BullMQ', $1) ON CONFLICT DO NOTHING", [job.data.number]));
   },
   sentinel(hosts, name) {
     const Redis = require("ioredis");

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import importlib
 import itertools
 import os
 import runpy
@@ -9,6 +10,7 @@ import socket
 import sys
 import threading
 import time
+from pathlib import Path
 
 INTERVAL_S = 0.2
 VIP = "192.0.2.100"
@@ -18,7 +20,7 @@ def log(name, event, number=0, detail=""):
     os.write(1, f"{time.time()}\t{name}\t{event}\t{number}\t{' '.join(str(detail).split())[:150]}\n".encode())
 
 
-def repeat(name, work):
+def repeat(name, work, pause_s=lambda _: INTERVAL_S):
     """Run `work` with rising numbers in a thread of its own."""
 
     def loop():
@@ -28,7 +30,7 @@ def repeat(name, work):
                 log(name, "ok", number)
             except Exception as error:  # noqa: BLE001 - every error is a result
                 log(name, "error", number, f"{type(error).__name__}: {error}")
-            threading.Event().wait(INTERVAL_S)
+            threading.Event().wait(pause_s(number))
 
     threading.Thread(target=loop, daemon=True).start()
 
@@ -100,6 +102,12 @@ def redis_vip():
     use_redis("redis-py", snippet("redis_py")["client"])
 
 
+def jobs(count, stop_file):
+    """Fill the queue, and then keep adding tasks until the file exists."""
+    store = importlib.import_module("celery_tasks").store
+    repeat("Celery", store.delay, lambda number: None if Path(stop_file).exists() else 0 if number < int(count) else INTERVAL_S / 2)
+
+
 def sentinel(hosts, master):
     import redis  # noqa: PLC0415 - only this scenario needs it
 
@@ -109,6 +117,6 @@ def sentinel(hosts, master):
 
 if socket.gethostname() != "client":
     sys.exit("this program runs only on the lab's client")
-{"postgres": postgres, "redis": redis_vip, "sentinel": sentinel}[sys.argv[1]](*sys.argv[2:])
+{"postgres": postgres, "redis": redis_vip, "jobs": jobs, "sentinel": sentinel}[sys.argv[1]](*sys.argv[2:])
 with contextlib.suppress(KeyboardInterrupt):
     threading.Event().wait()

@@ -16,7 +16,8 @@ commands = st.lists(arguments, min_size=1, max_size=3).map(lambda words: command
 
 @given(st.lists(st.tuples(st.integers(0, 300), commands), max_size=6))
 def test_exactly_the_zeros_between_commands_are_gaps(parts):
-    data, expected = b"", []
+    data = b""
+    expected = []
     for zeros, text in parts:
         expected += [(len(data), len(data) + zeros)] * bool(zeros)
         data += bytes(zeros) + text

@@ -10,11 +10,11 @@ from typing import Literal
 
 from actions.base import ActionError
 from actions.redis.hold.control import CannotHold, HolderControl, denial_in
-from actions.redis.hold.messages import NO_STANDBY, Hold, Request, Status
+from actions.redis.hold.messages import NO_STANDBY, Hold, Request, Standby, Status
 from actions.redis.session import SpareSession
 from agent.decision.findings import Finding, Source, fault, warning
 from agent.decision.group import Durability, GroupSpec
-from agent.decision.view import BLOCKED_COMMIT_S, RefusalCause, ServiceState, ServiceView
+from agent.decision.view import BLOCKED_COMMIT_S, RefusalCause, Replica, ServiceState, ServiceView
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.instant import Instant, has_passed
 from agent.toolkit.polling import Polling
@@ -118,12 +118,7 @@ class HeldReplies:
         """A replica counts only as far as the holder has seen it, because nothing else releases a reply."""
         if status is None:
             return replace(view, sync_names=(NO_STANDBY,) if self._may_hold else ())
-        replicas = tuple(
-            replace(replica, streaming=False)
-            if (seen := status["standbys"].get(replica.name)) is None
-            else replace(replica, streaming=True, flushed_lsn=seen["offset"], is_sync=seen["is_complete"], run_id=run_of(seen["run_id"]))
-            for replica in view.replicas
-        )
+        replicas = tuple(_as_seen(replica, status["standbys"].get(replica.name)) for replica in view.replicas)
         connected = {replica.name for replica in view.replicas if replica.streaming}
         findings = (_unreachable(name, problem) for name, problem in status["problems"].items() if not name or name in connected)
         view = replace(view, replicas=replicas, findings=(*view.findings, *findings))
@@ -228,6 +223,13 @@ class HeldReplies:
     def close(self) -> None:
         if self._control is not None:
             self._control.close()
+
+
+def _as_seen(replica: Replica, seen: Standby | None) -> Replica:
+    """The offset 0 counts as 1, as in the primary's position, where 0 means an empty server."""
+    if seen is None:
+        return replace(replica, streaming=False)
+    return replace(replica, streaming=True, flushed_lsn=max(1, seen["offset"]), is_sync=seen["is_complete"], run_id=run_of(seen["run_id"]))
 
 
 def _is_no_primary(view: ServiceView) -> bool:

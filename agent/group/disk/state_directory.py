@@ -24,7 +24,7 @@ import structlog
 
 from agent.decision.high_water_mark import INITIAL_MARK, HighWaterMark, TimedMark
 from agent.decision.lease import LeaseRecord
-from agent.decision.lease_record import Acknowledged
+from agent.decision.lease_record import Acknowledged, CompleteServer
 from agent.decision.promise import StoredPromise
 from agent.decision.view import LastHookRun
 from agent.toolkit.codec import CodecError, dumps, loads, loads_strictly, to_json
@@ -161,7 +161,7 @@ class StateDirectory:
             self._report_reset(group, "is corrupt")
             return GroupState(highest=high_water, lost=True)
         state = replace(state, highest=max(state.highest, high_water), joined_epoch=joined_epoch, seen_timeline=seen_timeline)
-        state = replace(state, kept_records=self._with_acknowledged(group, state.kept_records))
+        state = replace(state, kept_records=self._with_complete_servers(group, self._with_acknowledged(group, state.kept_records)))
         if state.writer is None or state.writer.machine != self.writer.machine:
             self._report_reset(group, "was written on another machine")
             return replace(state, lost=True, session=None)
@@ -255,13 +255,25 @@ class StateDirectory:
             return records
         return tuple(replace(record, acknowledged=by_nonce.get(record.nonce, record.acknowledged)) for record in records)
 
+    def _with_complete_servers(self, group: str, records: tuple[LeaseRecord, ...]) -> tuple[LeaseRecord, ...]:
+        """Only a Redis group has this file. Its records must never have a sync set without complete servers, as those of Postgres do."""
+        try:
+            by_nonce = loads(dict[str, tuple[CompleteServer, ...]], self._servers_file(group).read_bytes())
+        except FileNotFoundError:
+            return records
+        except (OSError, CodecError):
+            by_nonce = {}
+        return tuple(replace(r, complete_servers=None if r.sync_set is None else by_nonce.get(r.nonce, ())) for r in records)
+
     def _write_separate_fields(self, group: str, state: GroupState) -> None:
         """Write the fields that are stored in separate files.
 
-        The acknowledged positions need no fsync, because the saved lease records that they belong to are used only within the same boot.
+        Those of the saved lease records need no fsync, because the records are used only within the same boot.
         """
         if by_nonce := {record.nonce: record.acknowledged for record in state.kept_records if record.acknowledged is not None}:
             replace_file(self._acknowledged_file(group), dumps(by_nonce), durable=False)
+        if servers := {record.nonce: record.complete_servers for record in state.kept_records if record.complete_servers is not None}:
+            replace_file(self._servers_file(group), dumps(servers), durable=False)
         _write_number(self._joined_file(group), state.joined_epoch)
         _write_number(self._timeline_file(group), state.seen_timeline)
 
@@ -282,6 +294,9 @@ class StateDirectory:
 
     def _acknowledged_file(self, group: str) -> Path:
         return self.path / "groups" / f"{group}.acknowledged.json"
+
+    def _servers_file(self, group: str) -> Path:
+        return self.path / "groups" / f"{group}.servers.json"
 
 
 def _read_number(file: Path) -> int:
@@ -305,6 +320,7 @@ def _encode(state: GroupState) -> bytes:
         replace(record, acknowledged=None, has_unprotected_commits=False, lost_bytes=None, required=None, lossless_since=None)
         for record in state.kept_records
     )
+    records = tuple(replace(record, complete_servers=None) for record in records)
     fields: Any = to_json(replace(state, joined_epoch=0, seen_timeline=0, kept_records=records))
     for json_object in (fields, *fields["kept_records"]):
         for name in NEWER_FIELDS:

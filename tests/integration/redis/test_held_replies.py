@@ -177,6 +177,15 @@ async def test_replica_connects_while_replies_are_held_and_clients_keep_writing(
         writing.cancel()
 
 
+async def test_standby_of_a_primary_that_has_written_nothing_is_not_behind(redis_binary, tmp_path_factory):
+    servers = HeldRedis(redis_binary, tmp_path_factory.mktemp("h"))
+    with servers.a.instance.config_file.open("a") as config:
+        config.write("repl-ping-replica-period 3600\n")
+    async with servers.running() as group:
+        view = await group.a.read()
+    assert [replica.flushed_lsn for replica in view.replicas] == [view.position.lsn] * 2 == [1, 1]
+
+
 async def test_restarted_standby_is_another_run(group):
     before = await group.a.wait_until_complete("b")
     assert before.run_id == (await group.b.read()).run_id

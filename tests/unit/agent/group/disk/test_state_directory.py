@@ -252,11 +252,12 @@ async def test_a_leaders_state_has_no_field_that_version_0_1_rejects(path: Path,
     assert open_state_dir().load("pg") == replace(state, writer=WRITER)
 
 
-async def test_a_kept_record_keeps_its_complete_servers(open_state_dir: OpenStateDir) -> None:
+async def test_a_kept_record_keeps_its_complete_servers_where_0_6_0_does_not_look(path: Path, open_state_dir: OpenStateDir) -> None:
     """Without them, a restarted leader would renew a record which claims that the sync set has the writes on disk."""
     record = replace(RECORD, sync_set=("b",), complete_servers=(CompleteServer("a", "run-a", "boot"), CompleteServer("b", "run-b")))
     await open_state_dir().save("pg", replace(FULL_STATE, kept_records=(record,)), durable=True)
     assert open_state_dir().load("pg").kept_records == (record,)
+    assert "complete_servers" not in (path / "groups" / "pg.json").read_text()
 
 
 async def test_the_state_after_a_recovery_and_a_site_move_is_kept(open_state_dir: OpenStateDir) -> None:

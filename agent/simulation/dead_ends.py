@@ -19,6 +19,7 @@ def check_needs_operator(world: World) -> bool:
     is_key_missing = lease_key(GROUP) not in world.consul.store.entries
     is_data_only_on_ineligible = _is_only_in_the_standby_site(world) or _chosen_member_lost_data(world) or _is_only_beyond_the_fork(world)
     is_destroyed = is_destroyed or _is_only_in_an_unusable_file(world) or _may_lack_confirmed_writes(world)
+    is_destroyed = is_destroyed or _complete_server_has_a_damaged_file(world)
     world.needs_operator = world.needs_operator or is_blank or is_destroyed or is_key_missing or is_data_only_on_ineligible
     return world.needs_operator
 
@@ -32,6 +33,17 @@ def _may_lack_confirmed_writes(world: World) -> bool:
     servers = [host.database for host in world.members if isinstance(host.database, RedisServer)]
     is_missing = any(server.host.is_lost or server.is_unloadable for server in servers)
     return is_missing or all(server.known_position.lsn < newest.switch_lsn for server in servers)
+
+
+def _complete_server_has_a_damaged_file(world: World) -> bool:
+    """Return whether every complete Redis has restarted, and one cannot load the file that may alone have the last writes."""
+    record = world.lease()
+    if record is None or not record.holds_replies:
+        return False
+    runs = {(server.node, server.run_id) for server in record.complete_servers or ()}
+    servers = {name: world.hosts[name].database for name in (record.holder, *(record.sync_set or ()))}
+    is_running = any((name, str(server.generation)) in runs for name, server in servers.items())
+    return not is_running and any(isinstance(server, RedisServer) and server.is_unloadable for server in servers.values())
 
 
 def _is_only_in_an_unusable_file(world: World) -> bool:

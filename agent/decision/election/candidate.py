@@ -98,8 +98,9 @@ def _rank_members(group: GroupSpec, record: LeaseRecord, members: Mapping[str, M
     best_position = max([last_leader_position(group, record, members, engine, now), *_positions_to_respect(basic_objections, members)])
     best_position = max([best_position, *_positions_of_other_replicas(group, record, members, engine)])
     required_lsn = (required_position(group, record, members, engine, now) or EMPTY_POSITION).lsn
+    exempt = held_replies.exempt_from_lag_limits(group, record, members, now)
     for name in group.members:
-        if not objections[name] and not has_all_acknowledged(members[name], record):
+        if not objections[name] and name not in exempt:
             lsn = _position(members[name]).lsn
             objections[name] = (
                 _data_loss_objection(members[name], record)
@@ -110,7 +111,7 @@ def _rank_members(group: GroupSpec, record: LeaseRecord, members: Mapping[str, M
             if not objections[name] and (doubt := find_doubt(members[name], group, record, members, engine, now)):
                 objections[name] = Objection(ObjectionKind.NOT_FINAL if doubt.is_brief else ObjectionKind.LAG, doubt.sentence)
     eligible = [members[name] for name in group.members if not objections[name]]
-    objections |= {member.name: pending_reload_objection(member, eligible, best_position.lsn, record) for member in eligible}
+    objections |= {m.name: pending_reload_objection(m, eligible, best_position.lsn, record) for m in eligible if m.name not in exempt}
     released_by = record.holder if record.state is LeaseState.VACATED else None
     failed_promotions = {
         n: _failed_promotions(members[n], record) if released_by and engine.has_data else 0 for n in group.members if not objections[n]
@@ -122,11 +123,6 @@ def _rank_members(group: GroupSpec, record: LeaseRecord, members: Mapping[str, M
         failed_promotions, key=lambda n: (failed_promotions[n], n == comes_last, _sort_key(members[n], group, record, unfit, newer))
     )
     return Ranking(tuple(order), {n: reason for n, reason in objections.items() if reason is not None})
-
-
-def has_all_acknowledged(member: MemberView, record: LeaseRecord) -> bool:
-    """Return whether a Redis lacks only writes whose replies were still held, so that no limit on its lag applies."""
-    return record.holds_replies and held_replies.is_complete(member, record)
 
 
 def _positions_to_respect(objections: Mapping[str, Objection | None], members: Mapping[str, MemberView]) -> list[Position]:
@@ -156,7 +152,7 @@ def pending_reload_objection(member: MemberView, eligible: list[MemberView], bes
     That is the case if this member, or a member with more WAL, is excluded only by a lower max_lag in its own configuration. It applies
     only where max_lag does. Without this check, raising max_lag during an outage would elect the first host to reload.
     """
-    for other in () if record.protects_commits or has_all_acknowledged(member, record) else eligible:
+    for other in () if record.protects_commits else eligible:
         exceeds_its_max_lag = other.max_lag_bytes is not None and best_lsn - _position(other).lsn > other.max_lag_bytes
         if exceeds_its_max_lag and (other is member or _position(other) > _position(member)):
             return Objection(
@@ -192,6 +188,7 @@ def forecast_ranking(
     flushed_lsns = {replica.name: replica.flushed_lsn for replica in replicas}
     leader_lsn = last_leader_position(group, record, members, engine, now).lsn
     required_lsn = (required_position(group, record, members, engine, now) or EMPTY_POSITION).lsn
+    exempt = held_replies.exempt_from_lag_limits(group, record, members, now)
     leader_objection = Objection(ObjectionKind.LEADS, _holder_state_text(members.get(record.holder), group.engine))
     objections = {
         name: leader_objection if name == record.holder else _objection(name, group, record, members, engine, now) for name in group.members
@@ -202,7 +199,7 @@ def forecast_ranking(
             objections[name] = Objection(ObjectionKind.SYNC_SET, HAS_RESTARTED if has_restarted else NOT_SYNCHRONOUS)
         if not objections[name] and not members[name].receiving:  # the heartbeat of a streaming standby may be older than the record
             objections[name] = _data_loss_objection(members[name], record)
-        if not objections[name] and not has_all_acknowledged(members[name], record):
+        if not objections[name] and name not in exempt:
             lsn = max(_position(members[name]).lsn, flushed_lsns.get(name, 0))
             reportable_lsn = earlier_lsn if members[name].receiving and earlier_lsn is not None else max(leader_lsn, required_lsn)
             too_far_behind = _lag_objection(lsn, min(leader_lsn, reportable_lsn), group, record)

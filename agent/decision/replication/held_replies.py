@@ -95,7 +95,17 @@ def doubt_about(
     stopped = [member for member in reachable if member.state is ServiceState.DOWN and (has_last_file or member.position is not None)]
     if unknown := sorted({*others} - {member.name for member in (*standbys, *stopped)}):
         return Doubt(f"{' or '.join(unknown)} may have acknowledged writes that it lacks (durability: sync)", is_open=True)
+    if (former := former_primary(group, record, members, now)) is not None:
+        return None if former.name == candidate.name else _has_restarted_with_more(former)
     return None if has_whole_file(candidate, record) else _doubt_from_restarted(candidate, [*standbys, *stopped], record, engine)
+
+
+def exempt_from_lag_limits(group: GroupSpec, record: LeaseRecord, members: Mapping[str, MemberView], now: Instant) -> set[str]:
+    """Return the members that may seem behind, but lack only writes whose replies were still held."""
+    if not record.holds_replies:
+        return set()
+    former = former_primary(group, record, members, now)
+    return {name for name, member in members.items() if member is former or is_complete(member, record)}
 
 
 def _doubt_from_complete(candidate: MemberView, complete: list[MemberView], record: LeaseRecord) -> Doubt | None:
@@ -117,8 +127,20 @@ def _doubt_from_restarted(candidate: MemberView, restarted: list[MemberView], re
         is_ahead = _position(member) > _position(candidate) and member.diverged is None and not engine.divergence(member, record)
         is_older_file = member.is_reloaded and _has_last_file(candidate, record)  # it replicated from the candidate
         if has_whole_file(member, record) or (is_ahead and not is_older_file):
-            return Doubt(f"{member.name} has restarted with writes that it may lack (durability: sync)")
+            return _has_restarted_with_more(member)
     return None
+
+
+def _has_restarted_with_more(member: MemberView) -> Doubt:
+    return Doubt(f"{member.name} has restarted with writes that it may lack (durability: sync)")
+
+
+def former_primary(group: GroupSpec, record: LeaseRecord, members: Mapping[str, MemberView], now: Instant) -> MemberView | None:
+    """Return the primary of an earlier epoch if it has its whole file, and no member shows that a successor was promoted."""
+    reachable = [member for member in members.values() if is_fresh(member, group.renew_s, now)]
+    timeline = max((_position(member).timeline for member in reachable), default=0)
+    earlier = (member for member in reachable if member.name not in _names(record) and member.state is ServiceState.STANDBY)
+    return next((member for member in earlier if _position(member).timeline == timeline and _has_file_of_same_boot(member, record)), None)
 
 
 def _has_last_file(member: MemberView, record: LeaseRecord) -> bool:
@@ -131,14 +153,19 @@ def _has_last_file(member: MemberView, record: LeaseRecord) -> bool:
 
 def has_whole_file(member: MemberView, record: LeaseRecord) -> bool:
     """Return whether the last primary has restarted without a reboot, so that its file has more than its recorded position shows."""
+    return member.name in _names(record) and _has_file_of_same_boot(member, record)
+
+
+def _has_file_of_same_boot(member: MemberView, record: LeaseRecord) -> bool:
     boots = (server.boot for server in record.complete_servers or () if server.node == member.name)
-    return boot_of(member.incarnation) in boots and member.name in _names(record) and _has_last_file(member, record)
+    return boot_of(member.incarnation) in boots and _has_last_file(member, record)
 
 
 def has_best_file(view: View, record: LeaseRecord, now: Instant) -> bool:
-    """Return whether the local Redis has restarted with its whole file, and no complete server is left that it could be compared with."""
+    """Return whether the local Redis has restarted with its whole file, and no other complete server is left to compare it with."""
     is_whole = record.holds_replies and has_whole_file(view.members[view.node], record)
-    return is_whole and not has_complete_standby(view.group, record, view.members, now)
+    others = {name: member for name, member in view.members.items() if name != view.node}
+    return is_whole and not has_complete_standby(view.group, record, others, now)
 
 
 def data_loss(view: View, record: LeaseRecord, engine: Engine, now: Instant) -> Loss | None:

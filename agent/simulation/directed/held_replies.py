@@ -144,6 +144,24 @@ def primary_and_standby_crash(scenario: Scenario) -> Script:
     yield from expect_saved_writes(scenario, writes)
 
 
+@directed("held-successor-loses-power", plan=partial(held_plan, max_lag_bytes=10))
+def successor_loses_power(scenario: Scenario) -> Script:
+    """The primary crashes, and the standby loses power before its promotion. Only the former primary's file has the last writes."""
+    yield from scenario.wait_until_stable()
+    holder, standby, third = scenario.hosts_by_role()
+    holder.kill_agent(restart_s=2.0)
+    yield 1.0
+    scenario.partition(holder.name, [third.name])
+    yield 0.5
+    writes = _acknowledged(scenario)
+    holder.kill_service("it was out of memory")
+    scenario.reconnect(holder.name, [third.name])
+    yield from scenario.wait_until(lambda: scenario.record is not None and scenario.record.holder == standby.name)
+    standby.power_off()
+    standby.power_on()
+    yield from expect_saved_writes(scenario, writes)
+
+
 @directed("held-forced-takeover", plan=partial(held_plan, patience_s=3.0))
 def standby_misses_a_forced_takeover(scenario: Scenario) -> Script:
     """Another replica could take the lease by force. The standby would not see that, return to the old primary and confirm more writes."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from agent.decision import conditions
-from agent.decision.election import candidate, confirmed_writes
+from agent.decision.election import confirmed_writes
 from agent.decision.lease import LeaseRecord
 from agent.decision.lease_record import CompleteServer
 from agent.decision.replication import durability, held_replies
@@ -83,10 +83,16 @@ def whole_file_is_not_preferred() -> Patch:
     return patch_everywhere(held_replies.has_whole_file, lambda *_: False)
 
 
+@mutant("held-former-primary-is-forgotten", violates=NO_ACKNOWLEDGED_LOSS, schedule="held-successor-loses-power")
+def file_of_an_earlier_epoch_is_not_preferred() -> Patch:
+    """The whole file of the last primary stops counting once another member has taken the lease, even without a promotion."""
+    return patch_everywhere(held_replies.former_primary, lambda *_: None)
+
+
 @mutant("held-writes-count-as-lag", violates=PROGRESS_AFTER_HEAL, schedule="held-beyond-max-lag")
 def complete_standby_is_subject_to_max_lag() -> Patch:
     """Writes that were never acknowledged make the synchronous standby ineligible."""
-    return patch_everywhere(candidate.has_all_acknowledged, lambda *_: False)
+    return patch_everywhere(held_replies.exempt_from_lag_limits, lambda *_: set())
 
 
 @mutant("held-primary-looks-hung", violates=PROGRESS_AFTER_HEAL, schedule="held-strict-wait")

@@ -1,9 +1,9 @@
 about: >-
-  Clients send WAIT 1, and the group has durability sync. Only h3, which has nofailover, has the last writes when the primary's host dies.
-  Nothing is promoted until the operator types the command that status prints, and no confirmed write is lost.
+  Clients send WAIT 1, and the group has durability sync, but cannot hold replies. Only h3, which has nofailover, has the last writes when
+  the primary's host dies. Nothing is promoted until the operator types the command that status prints, and no confirmed write is lost.
 engine: redis
 start: {leader: h1, coordinator_leader: h3}
-settings: {appendonly: "yes"}
+settings: {appendonly: "yes", user: "default on nopass ~* &* +@all -client|list"}
 group: {durability: sync, vip: 192.0.2.100/24, members: {h3: {nofailover: true}}}
 workload: {wait_for: 1}
 steps:

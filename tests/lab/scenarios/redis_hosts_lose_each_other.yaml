@@ -1,9 +1,9 @@
 about: >-
-  The hosts lose each other for 8 s while clients still reach Redis, which alone has their last writes. It is suspended at its
+  The hosts lose each other for 8 s while clients still reach Redis (async), which alone has their last writes. It is suspended at its
   deadline and continues afterwards, with its VIP and the same connections to its replicas.
 engine: redis
 start: {leader: h1, coordinator_leader: h2}
-group: {vip: 192.0.2.100/24}
+group: {durability: async, vip: 192.0.2.100/24}
 steps:
   - {at: 1s, fault: partition, a: [h1], b: [h2, h3]}
   - {wait: 0s, fault: partition, a: [h2], b: [h3]}

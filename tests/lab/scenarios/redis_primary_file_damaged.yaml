@@ -4,7 +4,7 @@ about: >-
 engine: redis
 start: {leader: h1, coordinator_leader: h2}
 settings: {appendonly: "yes"}
-group: {restart_timeout: 8s, max_lag: 64KiB}
+group: {durability: async, restart_timeout: 8s, max_lag: 64KiB}
 steps:
   - at: 0s
     host: h1

@@ -9,7 +9,7 @@ links:
 start: {leader: e1, coordinator_leader: e2}
 group: {sites: {sync_standby: other_site}, follows_leader: {dns: bind}}
 other_groups:
-  cache: {engine: redis, group: {sites: {}}, settings: {appendonly: "yes"}}
+  cache: {engine: redis, group: {sites: {sync_standby: same_site}}, settings: {appendonly: "yes"}}
 workload: {every: 50ms}
 steps:
   - {at: 1s, host: e1, shell: "eventually synchronous w1; eventually led_by e1 main cache"}

@@ -36,6 +36,8 @@ NESTED = 0x8000
 FAMILY_INET = 1
 MAX_REPLY_BYTES = 1 << 16
 MAX_REPLIES = 4096
+TABLE_OWNER = 2
+TABLE_PERSIST = 4
 TCP = 6
 SYN = 0x02
 RST = 0x04
@@ -112,6 +114,11 @@ def _u32(kind: int, value: int) -> bytes:
 def new_table(table: str) -> Message:
     """Create the table unless it exists."""
     return Message(MessageType.NEW_TABLE, CREATE, _text(1, table))
+
+
+def own_table(table: str) -> Message:
+    """Create or adopt a table that nothing else can change while this connection is open, and that outlives it. Needs Linux 6.9."""
+    return Message(MessageType.NEW_TABLE, CREATE, _text(1, table) + _u32(2, TABLE_OWNER | TABLE_PERSIST))
 
 
 def delete_table(table: str) -> Message:

@@ -17,6 +17,7 @@ CONNECT_TIMEOUT_S = 2.0
 RECONNECT_DELAY_S = 0.05
 READ_BYTES = 1 << 16
 MAX_REPLY_BYTES = 1 << 26
+BUSY = b"-BUSY "
 _RUN_ID = re.compile(rb"run_id:(\w+)")
 
 
@@ -106,7 +107,7 @@ class ServerConnection:
             self.sent_at_s = now_s
 
     def receive(self) -> list[bytes] | None:
-        """Return the replies to the last request, or None if they are not complete or the connection has failed."""
+        """Return the replies to the last request, or None if they are not complete or the connection has failed. Any may be BUSY."""
         assert self._socket is not None
         try:
             data = self._socket.recv(READ_BYTES)
@@ -120,7 +121,7 @@ class ServerConnection:
             self._data = b""
             self.awaited_count = 0
             self.problem = ""
-            if refusal := _refusal_in(replies):
+            if refusal := _refusal_in([reply for reply in replies if not reply.startswith(BUSY)]):
                 self.close(refusal)
                 return None
         elif not data or len(self._data) > MAX_REPLY_BYTES:

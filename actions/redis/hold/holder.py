@@ -17,8 +17,8 @@ import time
 from collections.abc import Sequence
 
 from actions.redis.hold import ledger
-from actions.redis.hold.connection import ServerConnection, encode
-from actions.redis.hold.ledger import Connection, Ledger, Stream
+from actions.redis.hold.connection import BUSY, ServerConnection, encode
+from actions.redis.hold.ledger import BusyScript, Connection, Ledger, Stream
 from actions.redis.hold.messages import NO_STANDBY, Endpoint, Hold, Request, Standby, Status, peer_of, socket_name
 from actions.redis.hold.packet_filter import HoldFilter
 from actions.redis.hold.packet_queue import ACCEPT, DROP, Packet, PacketQueue, describe
@@ -44,6 +44,7 @@ PAUSE = (encode("CLIENT", "PAUSE", str(PAUSE_MS), "WRITE"), encode("INFO", "repl
 UNPAUSE = encode("CLIENT", "UNPAUSE")
 LIST_CLIENTS = encode("CLIENT", "LIST")
 LIST_REPLICAS = encode("CLIENT", "LIST", "TYPE", "replica")
+UNKNOWN_HOLD = Hold(run_id="", ports=[], standby=NO_STANDBY, busy_after_s=0.0)
 
 
 class Member(ServerConnection):
@@ -77,10 +78,11 @@ class Holder:
         self._wakeup = os.eventfd(0, os.EFD_NONBLOCK)
         self._primary: ServerConnection | None = None
         self._members: dict[str, Member] = {}
-        self.hold: Hold | None = Hold(run_id="", ports=[], standby=NO_STANDBY) if packet_filter.is_holding() else None
+        self.hold: Hold | None = UNKNOWN_HOLD if packet_filter.is_holding() else None
         self._late_verdict = DROP
         """The verdict for packets that were still being queued when the last hold ended."""
         self._ledger = Ledger()
+        self._script = BusyScript()
         self._began_at: int | None = None
         self._unread: list[Packet] = []
         """The packets for which the primary's offset has yet to be read."""
@@ -270,6 +272,8 @@ class Holder:
         is_renewal_due = self._is_waiting and now_s - primary.sent_at_s >= RENEW_PAUSE_S
         if not (self._unread or self._is_listing_due or is_renewal_due or self._is_waiting != self._is_paused):
             return RENEW_PAUSE_S if self._is_waiting else None
+        if now_s - self._script.asked_at_s < MAX_QUERY_INTERVAL_S:
+            return MAX_QUERY_INTERVAL_S
         if not primary.is_ready(now_s):
             if self.hold is None and primary.problem:
                 self._is_listing_due = self._is_paused = False
@@ -312,6 +316,9 @@ class Holder:
             if not primary.is_open:
                 self._abandon_reading()
             return
+        if any(reply.startswith(BUSY) for reply in replies):
+            self._release_during_script(primary.sent_at_s, is_running=replies[-1].startswith(BUSY))
+            return
         packets, commands = self._reading
         has_list = commands[-1] in (LIST_CLIENTS, LIST_REPLICAS)
         info = replies[-1 - has_list]
@@ -335,6 +342,22 @@ class Holder:
         if self.hold is not None and has_list:
             self._replicas = replicas
             self._release_exempt(info, replies[-1])
+
+    def _release_during_script(self, asked_at_s: float, *, is_running: bool) -> None:
+        """The offset cannot be read while a script keeps the server busy, but an operator must be able to connect and kill it."""
+        packets = self._reading[0]
+        if is_running:
+            self._script.observe(asked_at_s, time.monotonic(), (self.hold or UNKNOWN_HOLD)["busy_after_s"])
+            waiting = packets.copy()
+            packets.clear()
+            for packet in waiting:
+                connection, is_acceptance = describe(packet)
+                if connection not in self._exempt and self._script.admits(connection, is_acceptance=is_acceptance):
+                    self._queue.decide(packet, ACCEPT)
+                else:
+                    packets.append(packet)
+        self._abandon_reading()
+        self._read_queue()
 
     def _release_exempt(self, info: bytes, client_list: bytes) -> None:
         clients = ledger.clients_of(client_list)
@@ -405,6 +428,7 @@ def main(arguments: list[str]) -> int:
     try:
         listener.bind(socket_name(group, node))
         packet_filter.verify_support()
+        packet_filter.protect()
         holder = Holder(packet_filter, PacketQueue(int(port)))
     except OSError as error:
         sys.stdout.write(_obstacle(error, port))

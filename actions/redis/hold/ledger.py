@@ -10,6 +10,7 @@ as long as it runs no command that reads data.
 
 from __future__ import annotations
 
+import math
 import re
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping
@@ -91,6 +92,27 @@ def clients_of(client_list: bytes) -> dict[Connection, Client]:
 
 def _packed(address: bytes) -> bytes:
     return ip_address(address.strip(b"[]").decode()).packed
+
+
+class BusyScript:
+    """The connections that were accepted during a long script. Until it ends, they can neither read nor write any data."""
+
+    def __init__(self) -> None:
+        self.asked_at_s = -math.inf
+        """When the last request was sent that the server refused because of a script."""
+        self._accepted: set[Connection] = set()
+
+    def observe(self, asked_at_s: float, answered_at_s: float, busy_after_s: float) -> None:
+        """Record a refusal. It is for the same script if no other can have run for `busy_after_s` since the last one."""
+        if answered_at_s - self.asked_at_s >= busy_after_s or len(self._accepted) >= MAX_NEW_CONNECTIONS:
+            self._accepted.clear()
+        self.asked_at_s = asked_at_s
+
+    def admits(self, connection: Connection, *, is_acceptance: bool) -> bool:
+        """Return whether a packet may be sent that was queued before the last refused request."""
+        if is_acceptance:
+            self._accepted.add(connection)
+        return connection in self._accepted
 
 
 class Ledger:

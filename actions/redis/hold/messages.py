@@ -41,6 +41,8 @@ class Hold(TypedDict):
     run_id: str
     ports: list[int]
     standby: str
+    busy_after_s: float
+    """How long a script runs before the server refuses other commands."""
 
 
 class Request(TypedDict):

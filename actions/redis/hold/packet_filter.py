@@ -16,7 +16,7 @@ from collections.abc import Collection, Iterable
 from ipaddress import IPv4Address
 
 from actions import netfilter
-from actions.netfilter import Hook, Message, Netfilter
+from actions.netfilter import Hook, Message, Netfilter, NetfilterError
 from actions.redis.hold.ledger import Connection
 
 AGENT_ADDRESS = "127.113.117.1"
@@ -49,6 +49,11 @@ class HoldFilter:
         self._filter.apply_batch(
             (netfilter.new_table(table), netfilter.new_unattached_chain(table, "test"), *rules, netfilter.delete_table(table))
         )
+
+    def protect(self) -> None:
+        """Keep a reload of the firewall from removing the rules, if the kernel can do that."""
+        with contextlib.suppress(NetfilterError):
+            self._filter.apply_batch((netfilter.own_table(self._table),))
 
     def is_holding(self) -> bool:
         """Return whether any rule of a hold exists, also from an earlier process."""

@@ -11,6 +11,7 @@ from typing import Literal
 from actions.base import ActionError
 from actions.redis.hold.control import CannotHold, HolderControl, denial_in
 from actions.redis.hold.messages import NO_STANDBY, Hold, Request, Standby, Status
+from actions.redis.replication import read_setting
 from actions.redis.session import SpareSession
 from agent.decision.findings import Finding, Source, fault, warning
 from agent.decision.group import Durability, GroupSpec
@@ -170,7 +171,7 @@ class HeldReplies:
                 await self._control.request(request)
 
     async def cover_new_ports(self) -> None:
-        """Hold the replies on a port that was opened with CONFIG SET."""
+        """Follow what CONFIG SET has changed, such as the ports."""
         async with self._changing:
             status = await self._observe() if self._may_hold else None
             if status is not None and (hold := status["hold"]) is not None and hold["run_id"] and self._control is not None:
@@ -202,10 +203,11 @@ class HeldReplies:
             async with asyncio.timeout(TIMEOUT_S), self._spare.lent(TIMEOUT_S) as session:
                 run_id = (await session.info())["run_id"]
                 settings = await session.execute("CONFIG", "GET", "port", "tls-port")
+                busy_after_s = int(await read_setting(session, "lua-time-limit") or 0) / 1000
         except TimeoutError:
             raise ActionError("cannot hold replies, because Redis does not respond") from None
         ports = {int(str(port)) for port in settings[1::2]} if isinstance(settings, list) else set()
-        return Hold(run_id=run_id, ports=sorted(ports - {0}), standby=standby)
+        return Hold(run_id=run_id, ports=sorted(ports - {0}), standby=standby, busy_after_s=busy_after_s)
 
     async def settle(self) -> None:
         """Let the replies leave that the standby has confirmed. Their clients would otherwise repeat writes that have succeeded."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import re
 import signal
 import socket
 import subprocess
@@ -13,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+from actions.base import ActionError
 from actions.redis.hold.control import CannotHold
 from actions.redis.hold.messages import NO_STANDBY
 from actions.redis.hold.packet_queue import PacketQueue
@@ -21,10 +23,10 @@ from agent.engines.redis import sync_upkeep
 from agent.engines.redis.probe import RedisProbe
 from agent.toolkit.polling import Polling
 from tests.features import require_ipv6
-from tests.plugins.left_out import require_part
+from tests.plugins.left_out import left_out, require_part
 from tests.polling import WAIT_LIMIT_S, eventually_async, holds_async
 from tests.process_state import is_alive
-from tests.servers.held_redis import ADDRESSES, GUARD, IPV6_ADDRESS, PASSWORD, PLAIN_PORT, PORTS, Client, HeldRedis, socket_from
+from tests.servers.held_redis import ADDRESSES, GUARD, IPV6_ADDRESS, PASSWORD, PLAIN_PORT, PORTS, SILENCE_S, Client, HeldRedis, socket_from
 from tests.servers.network_namespace import own_loopback
 from tests.servers.redis_member import ON_BOTH
 
@@ -50,6 +52,15 @@ def network():
 async def group(redis_binary, tmp_path_factory):
     async with HeldRedis(redis_binary, tmp_path_factory.mktemp("h")).running() as running:
         yield running
+
+
+def nft(command):
+    subprocess.run([require_part("nftables"), *command.split()], check=True, timeout=WAIT_LIMIT_S)
+
+
+async def _answers(member):
+    with contextlib.suppress(ActionError):
+        return await member.ask("PING")
 
 
 def queued_packets():
@@ -265,11 +276,48 @@ async def test_holder_exits_with_the_agent_unless_it_holds_replies(group):
 
 
 @pytest.mark.parametrize("flush", ["flush ruleset", "flush table inet quorate.jobs.a"])
-async def test_flushed_rules_are_reported_as_no_hold(group, flush):
-    subprocess.run([require_part("nftables"), *flush.split()], check=True, timeout=WAIT_LIMIT_S)  # noqa: ASYNC221
-    assert (await group.a.read()).sync_names == ()
-    await group.a.adapter.set_sync_names(("b",), GUARD)
-    await assert_held_until_confirmed(group, await group.connect())
+async def test_flushed_rules_are_reported_as_no_hold(redis_binary, tmp_path_factory, flush):
+    nft("add table inet quorate.jobs.a")  # an existing table cannot get an owner, like any table before Linux 6.9
+    async with HeldRedis(redis_binary, tmp_path_factory.mktemp("h")).running() as group:
+        nft(flush)
+        assert (await group.a.read()).sync_names == ()
+        await group.a.adapter.set_sync_names(("b",), GUARD)
+        await assert_held_until_confirmed(group, await group.connect())
+
+
+@pytest.mark.parametrize("is_replaced", [False, True], ids=["the first holder", "its successor"])
+async def test_reload_of_the_firewall_leaves_the_hold_in_place(group, is_replaced):
+    if tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) < (6, 9):
+        left_out("no persistent tables with an owner", "run the tests on Linux 6.9 or later")
+    if is_replaced:
+        os.kill(group.a.adapter.crash_indicator_pid(), signal.SIGKILL)
+        await group.a.wait_until_complete("b")
+    client = await group.connect()
+    nft("flush ruleset")
+    await assert_held_until_confirmed(group, client)
+
+
+@ON_BOTH
+async def test_endless_script_can_be_killed_and_releases_no_earlier_reply(group):
+    await group.a.ask("CONFIG", "SET", "lua-time-limit", 500)
+    await group.a.adapter._examine()
+    writer = await group.connect()
+    looper = await group.connect()
+    with group.b.frozen():
+        writer.send("INCR count")
+        assert await writer.is_silent()
+        looper.send("EVAL_RO 'while true do end' 0")
+        assert await looper.is_silent()
+        operator = await group.connect()
+        assert (await operator.ask("GET count")).startswith("-BUSY")
+        assert await writer.is_silent()
+        operator.send("SCRIPT KILL")
+        await eventually_async(lambda: _answers(group.a))
+        operator.send("GET count")
+        with contextlib.suppress(TimeoutError):
+            assert await operator.line(SILENCE_S) == "+OK"
+        assert await operator.is_silent()
+    assert await writer.line() == ":1"
 
 
 async def test_subscribers_see_nothing_of_the_holder_and_a_monitor_causes_no_endless_loop(group):

@@ -378,7 +378,7 @@ def _may_be_saving_the_only_copy(ctx: Context) -> bool:
     Redis loses unsaved data when it is killed, and does not respond while it saves. So it is spared unless another member is known to have
     the same data. It is also spared during a stop, because the stop command has its own time limit.
     """
-    if ctx.engine.survives_a_crash:
+    if ctx.engine.survives_a_crash or suspension.is_abandoned(ctx):
         return False
     if ctx.in_flight(StopService):
         return True

@@ -20,6 +20,12 @@ def is_overdue(ctx: Context) -> bool:
     return (ctx.is_past_deadline and ctx.may_be_writable) or (ctx.view.fences.suspends_at(ctx.now) and ctx.state is not ServiceState.DOWN)
 
 
+def is_abandoned(ctx: Context) -> bool:
+    """Return whether the watchdog has stopped the service for a lease that this agent could not restore, so that it can never continue."""
+    fences = ctx.view.fences
+    return ctx.held_lease is None and fences.armed_deadline is not None and not fences.paused and has_passed(fences.armed_deadline, ctx.now)
+
+
 def reason_to_kill(ctx: Context) -> str:
     """Return why an overdue service cannot continue in its epoch, or an empty string if it still may."""
     held_lease = ctx.held_lease

@@ -41,7 +41,7 @@ def _complete_server_has_a_damaged_file(world: World) -> bool:
     if record is None or not record.holds_replies:
         return False
     runs = {(server.node, server.run_id) for server in record.complete_servers or ()}
-    servers = {name: world.hosts[name].database for name in (record.holder, *(record.sync_set or ()))}
+    servers = {name: world.hosts[name].database for name in (record.holder, *(record.sync_set or ()), *record.had_all)}
     is_running = any((name, str(server.generation)) in runs for name, server in servers.items())
     return not is_running and any(isinstance(server, RedisServer) and server.is_unloadable for server in servers.values())
 

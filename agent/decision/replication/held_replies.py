@@ -91,8 +91,8 @@ def doubt_about(
     standbys = [member for member in reachable if member.state is ServiceState.STANDBY]
     if complete := [member for member in standbys if is_complete(member, record)]:
         return _doubt_from_complete(candidate, complete, record)
-    has_last_file = _has_last_file(candidate, record)
-    stopped = [member for member in reachable if member.state is ServiceState.DOWN and (has_last_file or member.position is not None)]
+    down = (member for member in reachable if member.state is ServiceState.DOWN)
+    stopped = [member for member in down if member.position is not None or _has_copied_from(member, candidate, record)]
     if unknown := sorted({*others} - {member.name for member in (*standbys, *stopped)}):
         return Doubt(f"{' or '.join(unknown)} may have acknowledged writes that it lacks (durability: sync)", is_open=True)
     if (former := former_primary(group, record, members, now)) is not None:
@@ -125,7 +125,7 @@ def is_final(member: MemberView, record: LeaseRecord) -> bool:
 def _doubt_from_restarted(candidate: MemberView, restarted: list[MemberView], record: LeaseRecord, engine: Engine) -> Doubt | None:
     for member in restarted:
         is_ahead = _position(member) > _position(candidate) and member.diverged is None and not engine.divergence(member, record)
-        is_older_file = member.is_reloaded and _has_last_file(candidate, record)  # it replicated from the candidate
+        is_older_file = member.is_reloaded and _has_copied_from(member, candidate, record)
         if has_whole_file(member, record) or (is_ahead and not is_older_file):
             return _has_restarted_with_more(member)
     return None
@@ -141,6 +141,13 @@ def former_primary(group: GroupSpec, record: LeaseRecord, members: Mapping[str, 
     timeline = max((_position(member).timeline for member in reachable), default=0)
     earlier = (member for member in reachable if member.name not in _names(record) and member.state is ServiceState.STANDBY)
     return next((member for member in earlier if _position(member).timeline == timeline and _has_file_of_same_boot(member, record)), None)
+
+
+def _has_copied_from(member: MemberView, candidate: MemberView, record: LeaseRecord) -> bool:
+    """Return whether the member's files have only what it replicated from the candidate's file. A later holder may have led itself."""
+    timeline = _position(candidate).timeline
+    may_have_led = member.name == record.holder and (member.position is None or member.position.timeline > timeline)
+    return _has_last_file(candidate, record) and not may_have_led
 
 
 def _has_last_file(member: MemberView, record: LeaseRecord) -> bool:

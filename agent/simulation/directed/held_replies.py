@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from functools import partial
+from typing import cast
 
 from agent.decision.view import IntentKind
 from agent.simulation.consul import Interception, Request
@@ -12,6 +13,7 @@ from agent.simulation.directed.scenario import Scenario, Script, writes_heartbea
 from agent.simulation.directed.schedule import default_plan, directed
 from agent.simulation.host import Host
 from agent.simulation.plan import Plan
+from agent.simulation.redis import RedisServer
 
 
 def held_plan(seed: int, *, appends: bool = True, **changes: object) -> Plan:
@@ -228,6 +230,50 @@ def successor_leads_without_a_renewal(scenario: Scenario) -> Script:
     scenario.isolate(standby)
     third.kill_service("it was out of memory")
     yield 15.0
+
+
+@directed("held-successor-is-down", plan=lambda seed: replace(held_plan(seed), cannot_hold=("h2",)))
+def successor_crashes_without_a_renewal(scenario: Scenario) -> Script:
+    """The primary crashes. Its successor acknowledges writes alone, cannot renew, and does not start again for a while."""
+    yield from scenario.wait_until_stable()
+    holder, standby, third = scenario.hosts_by_role()
+    end_s = scenario.world.now_s + 15.0
+
+    def is_renewal(request: Request) -> bool:
+        return scenario.world.now_s < end_s and writes_lease(request, standby)
+
+    def leave_alone(host: Host) -> None:
+        scenario.partition(host.name, [holder.name, third.name])
+        scenario.intercept(is_renewal, Interception(is_dropped=True), times=99)
+
+    scenario.at_step("PromoteService", "promote", leave_alone)
+    scenario.partition(holder.name, [third.name])
+    yield 0.5
+    holder.kill_service("it was out of memory")
+    yield from scenario.wait_until(lambda: standby.database.acknowledged_lsn > holder.database.lsn + 1)
+    writes = _acknowledged(scenario)
+    server = cast("RedisServer", standby.database)
+    server.is_unloadable = True
+    standby.kill_service("it was out of memory")
+    _reconnect_all(scenario)
+    yield 15.0
+    server.is_unloadable = False
+    yield from expect_saved_writes(scenario, writes)
+
+
+@directed("held-suspended-without-a-lease", plan=partial(held_plan, appends=False))
+def lone_primary_is_suspended_after_a_restart(scenario: Scenario) -> Script:
+    """The agent of a primary without a standby restarts without its state, in a partition. The watchdog suspends the server."""
+    yield from scenario.wait_until_stable()
+    holder, standby, third = scenario.hosts_by_role()
+    scenario.partition(holder.name, [standby.name, third.name])
+    yield from scenario.wait_until(lambda: scenario.record is not None and scenario.record.sync_set == ())
+    scenario.isolate(holder)
+    holder.lose_state_directory(restart_s=0.1)
+    yield 8.0
+    _reconnect_all(scenario)
+    scenario.reconnect(holder.name, scenario.world.consul.servers)
+    yield from scenario.expect_primary("a server that cannot continue stayed suspended, and blocked the failover", within_s=40.0)
 
 
 @directed("held-strict-wait", plan=partial(held_plan, is_strict=True, keeps_confirmed_writes=True, patience_s=3.0))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agent.decision import conditions
+from agent.decision import conditions, suspension
 from agent.decision.election import confirmed_writes
 from agent.decision.lease import LeaseRecord
 from agent.decision.lease_record import CompleteServer
@@ -87,6 +87,18 @@ def whole_file_is_not_preferred() -> Patch:
 def file_of_an_earlier_epoch_is_not_preferred() -> Patch:
     """The whole file of the last primary stops counting once another member has taken the lease, even without a promotion."""
     return patch_everywhere(held_replies.former_primary, lambda *_: None)
+
+
+@mutant("held-stopped-successor-is-ignored", violates=NO_ACKNOWLEDGED_LOSS, schedule="held-successor-is-down")
+def files_of_a_later_holder_count_as_copies() -> Patch:
+    """The last recorded primary is promoted from its file while its successor is down, although that may have led."""
+    return patch_everywhere(held_replies._has_copied_from, lambda _, candidate, record: held_replies._has_last_file(candidate, record))
+
+
+@mutant("held-abandoned-suspension-lasts", violates=PROGRESS_AFTER_HEAL, schedule="held-suspended-without-a-lease")
+def abandoned_server_is_spared() -> Patch:
+    """A suspended server that no agent can continue is spared as if it were saving, and no other member may replace it."""
+    return patch_everywhere(suspension.is_abandoned, lambda _: False)
 
 
 @mutant("held-writes-count-as-lag", violates=PROGRESS_AFTER_HEAL, schedule="held-beyond-max-lag")

@@ -153,7 +153,13 @@ def fence_hung(ctx: Context) -> tuple[Command, ...]:
 def fence_to_release_lease(ctx: Context) -> tuple[Command, ...]:
     cause = safeguards.promotion_failure_cause(ctx) or safeguards.step_down_cause(ctx) or safeguards.inability_cause(ctx)
     releases_lease = has_outdated_data(ctx)
-    return fence(cause, releases_lease=releases_lease, position=ctx.view.service.position if releases_lease else None)(ctx)
+    return fence(cause, releases_lease=releases_lease, position=position_before_fence(ctx))(ctx)
+
+
+def position_before_fence(ctx: Context) -> Position | None:
+    """Return the position with which the other members are compared once the service is down, if the release depends on that."""
+    has_complete_servers = ctx.record is not None and ctx.record.complete_servers is not None
+    return ctx.view.service.position if has_complete_servers or has_outdated_data(ctx) else None
 
 
 def has_outdated_data(ctx: Context) -> bool:

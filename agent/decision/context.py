@@ -323,8 +323,8 @@ class Context:
         held_s = math.inf if acquired_at is None else observer_elapsed_s(acquired_at, self.now)
         heartbeats = quorum.last_heartbeats(self.view, self.now)
         released = self.record_for_release(record)
-        has_best_file = held_replies.has_best_file(self.view, released, self.now)
-        loss = None if has_best_file else self.engine.loss(self.view.service, heartbeats, record, held_s)
+        has_best_data = held_replies.has_best_data(self.view, released, self.now)
+        loss = None if has_best_data else self.engine.loss(self.view.service, heartbeats, record, held_s)
         loss = loss or acknowledged.data_loss(self.view, record, candidates, self.engine, self.now)
         if loss is not None or override is not None:
             return loss
@@ -653,7 +653,7 @@ class Context:
         replicas = self.view.service.replicas if self.held_lease is not None else ()
         if self.demoted_for and (position := self.view.service.position) is not None:  # its heartbeat does not show that yet
             replicas = (Replica(self.demoted_for, streaming=True, flushed_lsn=position.lsn, is_sync=False),)
-        record = self.record_for_release(self.record)
+        record = self.record_for_release(held_replies.for_forecast(self.view, self.record))
         earlier_lsn = recent_positions.earlier_lsn(self.memory.leader_lsns, self.group.renew_s, self.now)
         return candidate.forecast_ranking(self.group, record, self.members_before_fence, replicas, self.engine, self.now, earlier_lsn)
 

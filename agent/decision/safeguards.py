@@ -274,7 +274,7 @@ def inability_cause(ctx: Context) -> str:
     if ctx.state is not ServiceState.DOWN or not ctx.is_fenced_since_crash:
         return ""
     fence = ctx.completed_fence
-    if fence is not None and fence.position is not None and fence.epoch == ctx.held_lease.epoch:
+    if fence is not None and fence.releases_lease and fence.position is not None and fence.epoch == ctx.held_lease.epoch:
         return f"{CAUSE_KILLED} because {fence.cause}"
     return "the service does not start" if keeps_failing_to_start(ctx.view) or ctx.view.service.is_waiting_for_disk else ""
 

@@ -189,12 +189,13 @@ def forecast_ranking(
     leader_lsn = last_leader_position(group, record, members, engine, now).lsn
     required_lsn = (required_position(group, record, members, engine, now) or EMPTY_POSITION).lsn
     exempt = held_replies.exempt_from_lag_limits(group, record, members, now)
+    at_release = held_replies.with_final_holder(members, record)
     leader_objection = Objection(ObjectionKind.LEADS, _holder_state_text(members.get(record.holder), group.engine))
     objections = {
         name: leader_objection if name == record.holder else _objection(name, group, record, members, engine, now) for name in group.members
     }
     for name in group.members:
-        if not objections[name] and held_replies.doubt_about(members[name], group, record, members, engine, now):
+        if not objections[name] and held_replies.doubt_about(members[name], group, record, at_release, engine, now):
             has_restarted = name in (record.sync_set or ())
             objections[name] = Objection(ObjectionKind.SYNC_SET, HAS_RESTARTED if has_restarted else NOT_SYNCHRONOUS)
         if not objections[name] and not members[name].receiving:  # the heartbeat of a streaming standby may be older than the record

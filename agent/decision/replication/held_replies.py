@@ -8,6 +8,7 @@ the final position of one. If all of them have restarted, the best remaining dat
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import NamedTuple
 
 from agent.decision.election.quorum import is_fresh
@@ -168,11 +169,27 @@ def _has_file_of_same_boot(member: MemberView, record: LeaseRecord) -> bool:
     return boot_of(member.incarnation) in boots and _has_last_file(member, record)
 
 
-def has_best_file(view: View, record: LeaseRecord, now: Instant) -> bool:
-    """Return whether the local Redis has restarted with its whole file, and no other complete server is left to compare it with."""
+def has_best_data(view: View, record: LeaseRecord, now: Instant) -> bool:
+    """Return whether the local Redis is a complete server, or has restarted with its whole file while no other one is left."""
+    if record.holds_replies and is_complete(view.members[view.node], record):
+        return True
     is_whole = record.holds_replies and has_whole_file(view.members[view.node], record)
     others = {name: member for name, member in view.members.items() if name != view.node}
     return is_whole and not has_complete_standby(view.group, record, others, now)
+
+
+def for_forecast(view: View, record: LeaseRecord) -> LeaseRecord:
+    """Return the record without the earlier epoch's members if the holder's Redis has restarted, and so cannot prove that it never led."""
+    has_restarted = record.complete_servers is not None and not is_complete(view.members.get(record.holder), record)
+    return replace(record, had_all=()) if has_restarted else record
+
+
+def with_final_holder(members: Mapping[str, MemberView], record: LeaseRecord) -> Mapping[str, MemberView]:
+    """Return the members as they would be after a release of the lease, when a holder that is no primary has its final position."""
+    holder = members.get(record.holder)
+    if holder is None or record.complete_servers is None or holder.state is not ServiceState.STANDBY:
+        return members
+    return {**members, holder.name: replace(holder, stopped_for_epoch=record.epoch)}
 
 
 def data_loss(view: View, record: LeaseRecord, engine: Engine, now: Instant) -> Loss | None:

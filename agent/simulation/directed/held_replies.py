@@ -6,6 +6,7 @@ from dataclasses import replace
 from functools import partial
 from typing import cast
 
+from actions.base import ActionError
 from agent.decision.view import IntentKind
 from agent.simulation.consul import Interception, Request
 from agent.simulation.directed.redis import PROGRESS_AFTER_HEAL, expect_saved_writes
@@ -259,6 +260,43 @@ def successor_crashes_without_a_renewal(scenario: Scenario) -> Script:
     yield 15.0
     server.is_unloadable = False
     yield from expect_saved_writes(scenario, writes)
+
+
+@directed("held-promotion-keeps-failing", plan=held_plan)
+def successor_cannot_be_promoted(scenario: Scenario) -> Script:
+    """The primary's host dies, and the standby cannot be promoted. It hands the lease to the other replica, which has caught up."""
+    yield from scenario.wait_until_stable()
+    holder, standby, third = scenario.hosts_by_role()
+
+    def fail(host: Host) -> None:
+        if host is standby:
+            raise ActionError("the schedule makes the promotion fail")
+
+    scenario.at_step("PromoteService", "promote", fail)
+    yield from scenario.wait_until(lambda: third.database.lsn == standby.database.lsn)
+    holder.power_off()
+    yield from scenario.expect_other_primary(holder, "the standby kept a lease that it could not use", within_s=30.0)
+
+
+@directed("held-promotion-is-interrupted", plan=held_plan)
+def agent_dies_in_the_promotion(scenario: Scenario) -> Script:
+    """The primary's host dies, and the standby's agent during the promotion. Its Redis keeps running, so it waits for no other member."""
+    yield from scenario.wait_until_stable()
+    holder, standby, third = scenario.hosts_by_role()
+    deaths: list[float] = []
+
+    def die_once(host: Host) -> None:
+        if host is standby and not deaths:
+            deaths.append(scenario.world.now_s)
+            host.kill_agent(restart_s=0.5)
+            raise ActionError("the agent has died")
+
+    scenario.at_step("PromoteService", "promote", die_once)
+    scenario.partition(holder.name, [third.name])
+    yield 0.5
+    holder.power_off()
+    yield from scenario.wait_until(lambda: bool(deaths))
+    yield from scenario.expect_other_primary(holder, "the complete server waited for the dead primary", within_s=8.0)
 
 
 @directed("held-suspended-without-a-lease", plan=partial(held_plan, appends=False))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agent.decision import conditions, suspension
+from agent.decision import command_builders, conditions, suspension
 from agent.decision.election import confirmed_writes
 from agent.decision.lease import LeaseRecord
 from agent.decision.lease_record import CompleteServer
@@ -99,6 +99,18 @@ def files_of_a_later_holder_count_as_copies() -> Patch:
 def abandoned_server_is_spared() -> Patch:
     """A suspended server that no agent can continue is spared as if it were saving, and no other member may replace it."""
     return patch_everywhere(suspension.is_abandoned, lambda _: False)
+
+
+@mutant("held-fenced-position-is-forgotten", violates=PROGRESS_AFTER_HEAL, schedule="held-promotion-keeps-failing")
+def fenced_leader_cannot_be_compared() -> Patch:
+    """A leader that fences its Redis to release the lease forgets its position, so no member is eligible, and it starts it again."""
+    return patch_everywhere(command_builders.position_before_fence, lambda _: None)
+
+
+@mutant("held-complete-server-doubts-itself", violates=PROGRESS_AFTER_HEAL, schedule="held-promotion-is-interrupted")
+def complete_server_waits_for_the_others() -> Patch:
+    """A complete server whose agent has restarted is treated as if it had restarted itself."""
+    return patch_everywhere(held_replies.has_best_data, lambda *_: False)
 
 
 @mutant("held-writes-count-as-lag", violates=PROGRESS_AFTER_HEAL, schedule="held-beyond-max-lag")

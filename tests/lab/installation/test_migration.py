@@ -69,6 +69,8 @@ def test_vip_follows_the_redis_master(hosts: DebianHosts, heading: str, page: st
     for name in ("redis2", "redis3"):
         hosts.retry_on(name, "redis-cli -a secret get orders | grep 42")
     assert "unhealthy" not in hosts.shell("ssh redis3 quorate status")
+    if heading == "Redis":  # the agent runs as the user redis
+        hosts.retry_on("redis3", "quorate status | grep 'sync replica' && grep '^appendonly yes' /etc/redis/redis.conf")
     hosts.hosts["redis1"].crash()
     hosts.retry_on("redis3", f"{REDIS} set more 1 | grep OK")
     assert hosts.shell(f"ssh redis3 {REDIS} mget before orders").split() == ["kept", "42"]
@@ -76,15 +78,13 @@ def test_vip_follows_the_redis_master(hosts: DebianHosts, heading: str, page: st
 
 @pytest.mark.parametrize("hosts", ["sentinel_alone"], indirect=True)
 def test_running_applications_move_from_sentinel_unchanged_and_follow_every_failover(hosts: DebianHosts) -> None:
-    for name in hosts.hosts:  # as the manual recommends for BullMQ
-        hosts.shell(f"ssh {name} redis-cli -a secret config set appendonly yes")
-        hosts.shell(f"ssh {name} redis-cli -a secret config rewrite")
     client = hosts.network.add("client", 200)
     arguments = ["sentinel", "192.0.2.11,192.0.2.12,192.0.2.13", "cache"]
     applications = Applications(client, hosts.network.directory / "apps", arguments, {"REDIS_PASSWORD": "secret"})
     applications.wait_until_working(SENTINEL_CLIENTS)
     hosts.shell(manual_script("From Sentinel", "migration.md"))
     applications.wait_until_working(SENTINEL_CLIENTS)
+    hosts.retry_on("redis3", "quorate status | grep 'sync replica'")
     hosts.shell("ssh redis1 quorate switchover cache --to redis2 --yes")
     applications.wait_until_working(SENTINEL_CLIENTS)
     acknowledged = {f"bull:unchanged:job-{number}" for number in applications.acknowledged("BullMQ with Sentinel")}

@@ -4,7 +4,7 @@ about: >-
 engine: redis
 start: {leader: h1, coordinator_leader: h2}
 settings: {appendonly: "yes"}
-group: {durability: async, restart_timeout: 8s, max_lag: 64KiB}
+group: {restart_timeout: 8s, max_lag: 64KiB}
 steps:
   - at: 0s
     host: h1
@@ -13,7 +13,7 @@ steps:
       redis CLIENT KILL TYPE replica
       redis RPUSH orders $(seq 20000)
       sleep 3  # a lease renewal records the position
-      for file in $DATA/appendonlydir/*.incr.aof; do head -c 4096 /dev/zero >> $file; done
+      for file in $DATA/appendonlydir/*.incr.aof; do printf %4096s >> $file; done
   - {at: 0s, fault: kill_service, host: h1}
   - at: 0s
     host: h2

@@ -13,7 +13,7 @@ steps:
     host: e1
     shell: |
       redis SET order 1
-      for file in $DATA/appendonlydir/*.incr.aof; do head -c 4096 /dev/zero >> $file; done
+      for file in $DATA/appendonlydir/*.incr.aof; do printf %4096s >> $file; done
       sleep 1
   - {wait: 0s, fault: kill_service, host: e1}
   - wait: 30s

@@ -1,7 +1,8 @@
 """Client of the agents' HTTP API. It tries the local node first, then the others, each with a timeout.
 
 It uses plain http.client so that `status` starts quickly, and ignores proxy variables. credentials.py sends the token. No request is
-retried on the same node. A write that got no response may have been carried out, so it is not sent to the next node.
+retried on the same node. A write goes only to an agent that has just issued a stamp, with which it expires before this client gives up. A
+write that got no response may have been carried out by then, so it is not sent to the next node.
 """
 
 from __future__ import annotations
@@ -77,6 +78,14 @@ class ApiResponse:
 
 
 @dataclass(frozen=True, slots=True)
+class Seen:
+    """The state on which a write was decided, and the route that returns these fields, if there is one."""
+
+    state: Mapping[str, object]
+    path: str = ""
+
+
+@dataclass(frozen=True, slots=True)
 class ApiClient:
     """A client for the agents of one configuration, in the order in which they are tried."""
 
@@ -133,15 +142,26 @@ class ApiClient:
         """Like `get`, but parse the body as `kind`."""
         return self.get(path, also_accept).parsed(kind)
 
-    def post(self, path: str, body: object, *, also_accept: Collection[int] = (), is_repeatable: bool = False) -> ApiResponse:
-        """Send a write to the first node that accepts the connection. Raises like `get`, except for the statuses in `also_accept`.
+    def post(
+        self,
+        path: str,
+        body: Mapping[str, object],
+        *,
+        seen: Seen | None = None,
+        also_accept: Collection[int] = (),
+        is_repeatable: bool = False,
+        expires: bool = True,
+    ) -> ApiResponse:
+        """Send a write to the first node that responds. Raises like `get`, except for the statuses in `also_accept`.
 
-        A write without a response may have been carried out, so it goes to the next node only if it `is_repeatable`.
+        It is refused if `seen` is no longer the state. A write without a response may have been carried out, so it goes to the next node
+        only if it `is_repeatable`.
         """
         failures: list[str] = []
         for node, host, port in self.addresses:
             try:
-                response = self._request(node, host, port, "POST", path, json.dumps(body).encode())
+                conditions = self._conditions(node, host, port, seen) if expires else {}
+                response = self._request(node, host, port, "POST", path, json.dumps({**body, **conditions}).encode())
             except (ConnectionRefusedError, NotSent) as error:
                 failures.append(f"{node}: {_describe_error(error)}")
                 continue
@@ -161,6 +181,28 @@ class ApiClient:
             failures.append(f"{node}: {response.sentence}")
         raise NoAgentReachable("cannot get an answer from any agent (" + "; ".join(failures) + ")")
 
+    def _conditions(self, node: str, host: str, port: int, seen: Seen | None) -> dict[str, object]:
+        """Return the keys that make a write expire and depend on `seen`. An agent of 0.6.0 takes neither, so the state is compared here."""
+
+        def get(path: str) -> ApiResponse:
+            try:
+                response = self._request(node, host, port, "GET", path, None)
+            except (OSError, http.client.HTTPException) as error:
+                raise NotSent(_describe_error(error)) from None
+            if response.status >= http.client.INTERNAL_SERVER_ERROR:
+                raise NotSent(response.sentence)
+            return response
+
+        response = get("/api/v1/stamp")
+        if response.status == http.client.OK:
+            return {"stamp": response.parsed(_Stamp).stamp, "seen": {} if seen is None else seen.state}
+        if seen is not None and seen.path and (current := get(seen.path)).status == http.client.OK:
+            from agent.reporting.seen import refusal_of  # noqa: PLC0415 - slow; only when a command runs
+
+            if refusal := refusal_of(seen.state, current.parsed(dict[str, object])):
+                raise Refused(refusal)
+        return {}
+
     def _request(self, node: str, host: str, port: int, method: str, path: str, body: bytes | None) -> ApiResponse:
         def request() -> ApiResponse:
             with contextlib.closing(self._connection(host, port)) as connection:
@@ -177,6 +219,11 @@ class ApiClient:
         if self.tls is None:
             return http.client.HTTPConnection(host, port, timeout=CONNECT_TIMEOUT_S)
         return http.client.HTTPSConnection(host, port, timeout=CONNECT_TIMEOUT_S, context=self.tls)
+
+
+@dataclass(frozen=True, slots=True)
+class _Stamp:
+    stamp: str
 
 
 class _NoResponse(TimeoutError):

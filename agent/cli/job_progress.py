@@ -12,14 +12,15 @@ from dataclasses import dataclass, field, replace
 
 import typer
 
-from agent.cli.api_client import ApiClient
+from agent.cli.api_client import ApiClient, Seen
 from agent.cli.errors import EXIT_FAILURE, EXIT_INTERRUPTED, EXIT_UNKNOWN, NoAgentReachable, Refused
-from agent.cli.operator_requests import operator_name, prompt
+from agent.cli.operator_requests import group_status, leadership, operator_name, prompt
 from agent.cli.options import ClientOptions, Output, echo, echo_json, echo_stderr, require_known
 from agent.configuration.group_spec import nodes_sharing_coordinator
 from agent.configuration.model import Configuration
 from agent.configuration.references.traffic_references import proxy_nodes
 from agent.reporting.job_status import JobOutcome, JobPlanStatus, JobStatus
+from agent.reporting.seen import job_state
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.instant import observer_elapsed_s
 
@@ -53,6 +54,11 @@ class JobCommand:
     kind: str
     parameters: Mapping[str, object] = field(default_factory=dict)
     output: Output = Output.TABLE
+    seen: Seen | None = None
+
+    def for_current_leader(self) -> JobCommand:
+        """Return the command for the group as it is now. It is refused if the leader changes while the operator decides."""
+        return replace(self, seen=leadership(group_status(self.client, self.subject)))
 
     def plan(self) -> JobPlanStatus:
         return self.client.post("/api/v1/jobs/plan", self._body(), is_repeatable=True).parsed(JobPlanStatus)
@@ -73,7 +79,7 @@ class JobCommand:
         identity = SystemClock().nonce()[:8]
         body = {**self._body(), "identity": identity, "confirmed": is_confirmed, "who": operator_name(), "why": reason}
         try:
-            job = self.client.post("/api/v1/jobs", body, is_repeatable=True).parsed(JobStatus)
+            job = self.client.post("/api/v1/jobs", body, seen=self.seen, is_repeatable=True).parsed(JobStatus)
         except NoAgentReachable as error:
             raise NoAgentReachable(f"{error}. The job may have started; see: quorate job show {identity}") from None
         echo_stderr(f"started the {self.kind} of {self.subject} as job {identity}")
@@ -97,6 +103,12 @@ def prompt_for_confirmation(job: JobStatus) -> bool | None:
         return None
     echo_stderr(job.question)
     return prompt(f'Type "{job.subject}" to accept this and continue') == job.subject
+
+
+def confirm_job(client: ApiClient, job: JobStatus) -> JobStatus:
+    """Answer the question that this status of the job has, and no other."""
+    path = f"/api/v1/jobs/{job.identity}"
+    return client.post(f"{path}/confirm", {"who": operator_name()}, seen=Seen(job_state(job), path), is_repeatable=True).parsed(JobStatus)
 
 
 def follow(
@@ -141,7 +153,7 @@ class _JobWatcher:
             if self.job.question:
                 if answer is None or not answer(self.job):
                     return self.job
-                self.job = self._client.post(f"{self._path}/confirm", {"who": operator_name()}, is_repeatable=True).parsed(JobStatus)
+                self.job = confirm_job(self._client, self.job)
                 self._last_response_at = self._clock.now()
             time.sleep(POLL_S)
             self._read()

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from agent.cli.api_client import ApiClient
+from agent.cli.api_client import ApiClient, Seen
 from agent.cli.errors import NoAgentReachable
 from agent.cli.options import echo_stderr
 from agent.coordination.intents import StoredIntent
@@ -87,10 +87,12 @@ class ApiRequest(GroupRequest):
     client: ApiClient
     reason: str = ""
     has_routing: bool = False
+    seen: Seen | None = None
 
     async def submit(self, kind: IntentKind, node: str | None = None) -> None:
         body = {"kind": kind.value, "group": self.group, "node": node, "who": operator_name(), "why": self.reason}
-        response = await in_thread(self.client.post, "/api/v1/intents", body)
+        response = await in_thread(self.client.post, "/api/v1/intents", body, seen=self.seen)
+        self.client = self.client.preferring(response.node)
         self.identity = str(json.loads(response.body)["identity"])
         echo_stderr(f"submitted the {kind.value} request for {self.group} to {response.node} (ID {self.identity})")
 
@@ -111,6 +113,11 @@ class ApiRequest(GroupRequest):
 def warn_of_switchover(status: GroupStatus) -> None:
     for warning in status.warnings:
         echo_stderr(f"warning: {warning}")
+
+
+def leadership(status: GroupStatus) -> Seen:
+    """Return the state that a command names. It leaves out `paused`, so that several hosts may pause or resume a group at once."""
+    return Seen({"leader": status.leader, "epoch": status.epoch}, f"/api/v1/groups/{status.name}")
 
 
 def group_status(client: ApiClient, group: str) -> GroupStatus:

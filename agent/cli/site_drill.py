@@ -48,10 +48,12 @@ class SiteDrill:
     def run(self, reason: str, *, yes: bool, detach: bool) -> None:
         """Start and follow the drills. Raises Refused, or typer.Exit unless all jobs succeed or are left running."""
         self._require_acceptable_plans()
+        commands = self.commands
         if not yes:
+            commands = tuple(command.for_current_leader() for command in commands)
             self._confirm()
             self._require_acceptable_plans()
-        jobs = self._start(reason)
+        jobs = self._start(commands, reason)
         if not detach:
             jobs = [self._follow(command, job) for command, job in zip(self.commands, jobs, strict=True)]
         self._print({"jobs": jobs}, {job.subject: result_lines(job) for job in jobs})
@@ -70,10 +72,10 @@ class SiteDrill:
         if not confirm(f"Move {groups} to site {self.site} and back? Clients are disconnected twice."):
             raise Refused("cancelled")
 
-    def _start(self, reason: str) -> list[JobStatus]:
+    def _start(self, commands: Sequence[JobCommand], reason: str) -> list[JobStatus]:
         jobs: list[JobStatus] = []
         try:
-            for command in self.commands:
+            for command in commands:
                 jobs.append(command.start(reason))  # noqa: PERF401 - a failure must keep the jobs that have started
         except (Refused, NoAgentReachable):
             for job in jobs:

@@ -16,7 +16,7 @@ from functools import partial
 
 import typer
 
-from agent.cli.api_client import ApiClient
+from agent.cli.api_client import ApiClient, Seen
 from agent.cli.errors import EXIT_OK, EXIT_UNKNOWN, NoAgentReachable, Refused
 from agent.cli.operator_requests import ApiRequest, ChangePrinter
 from agent.cli.options import ClientOptions, Output, echo, echo_json, echo_stderr
@@ -230,6 +230,7 @@ def _execute(move: Move, reason: str, is_interrupted: Callable[[], bool]) -> Mov
         if move.arguments is not None:
             order = submit_order(move.client.only(move.planner), move.group, move.arguments, move.plan, reason)
             return replace(move, identity=order.identity, result=OrderWatch(move.client, move.group, order, is_interrupted, label).follow())
+        request.seen = Seen({"leader": move.leader}, f"/api/v1/groups/{move.group}")
         result = result_of(asyncio.run(request.run(IntentKind.SWITCHOVER, move.plan.node, move.leader)), request)
     except Refused as error:
         result = Result("refused", str(error))

@@ -51,14 +51,26 @@ def decode_intent(identity: str, index: int, value: bytes, seen: Instant) -> Int
 
 
 async def submit(
-    coordinator: Coordinator, clock: Clock, group: str, kind: IntentKind, node: str | None, who: str, why: str, timeout_s: float = 5.0
+    coordinator: Coordinator,
+    clock: Clock,
+    group: str,
+    kind: IntentKind,
+    node: str | None,
+    who: str,
+    why: str,
+    timeout_s: float = 5.0,
+    *,
+    seen_epoch: int | None = None,
 ) -> str:
     """Store a new request and return its ID.
 
-    Raises `CoordinationRefused` if too many requests are pending, and `CoordinationError` if the outcome is unknown.
+    Raises `CoordinationRefused` if `seen_epoch` has ended or too many requests are pending, and `CoordinationError` if the outcome is
+    unknown.
     """
     identity = clock.nonce()
     epoch = _lease_epoch(await coordinator.read(lease_key(group), timeout_s), group)
+    if seen_epoch is not None and epoch > seen_epoch:
+        raise CoordinationRefused(f"nothing was done, because the leader of {group} has just changed. Check the status, and decide again")
     stored = StoredIntent(kind, node, epoch, who[:MAX_TEXT_LENGTH], why[:MAX_TEXT_LENGTH], clock.wall_s())
     snapshot = await coordinator.read(intent_key(group, ""), timeout_s)
     finished = {key: entry for key, entry in snapshot.entries.items() if _is_deletable(entry)}
@@ -79,6 +91,16 @@ def finish_transaction(group: str, identity: str, index: int, stored: StoredInte
     """Build the transaction that stores the request's outcome. It is refused if another node has finished the request first."""
     value = encode(replace(stored, outcome=outcome, sentence=sentence[:MAX_TEXT_LENGTH]))
     return (Operation(Verb.CAS, intent_key(group, identity), index=index, value=value),)
+
+
+async def expire(coordinator: Coordinator, group: str, identity: str, sentence: str, timeout_s: float = 5.0) -> bool:
+    """Close the request as expired unless it has finished, and return whether it is now closed. Raises `CoordinationError`."""
+    key = intent_key(group, identity)
+    entry = (await coordinator.read(key, timeout_s)).entries.get(key)
+    if entry is None or (stored := decode(StoredIntent, entry.value)) is None or stored.outcome is not None:
+        return True
+    transaction = finish_transaction(group, identity, entry.index, stored, IntentOutcome.EXPIRED, sentence)
+    return not isinstance(await coordinator.transact(transaction, timeout_s), Refused)
 
 
 def _lease_epoch(snapshot: Snapshot, group: str) -> int:

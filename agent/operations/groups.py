@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
+from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING
 
@@ -26,6 +27,7 @@ from agent.decision.operator.order_plan import OrderPlan, context_for_order, pla
 from agent.decision.situation import Situation
 from agent.decision.view import IntentKind, ServiceState
 from agent.group.loop import GroupLoop
+from agent.operations.expiry import expire_unless_finished, obstacle_to
 from agent.operations.requests import POLL_S, GroupRequest
 from agent.reporting.events import EventLog
 from agent.reporting.group_status import build_group_status
@@ -67,6 +69,7 @@ class GroupOperations:
         self._audit = audit
         self._loops = loops
         self._sentinel_groups = sentinel_groups
+        self._expiries: set[asyncio.Task[None]] = set()
 
     def busy_reason(self, node: str) -> str:
         """Return why one of the node's groups must not be disturbed now, or an empty string if there is no such reason."""
@@ -190,8 +193,8 @@ class GroupOperations:
         if group in self._loops and (refusal := self._loops[group].context.runtime_state.refusal()):
             raise CoordinationRefused(refusal)
 
-    async def submit(self, kind: IntentKind, group: str, node: str | None, who: str, why: str) -> str:
-        """Store an operator request, or pass it to Sentinel, and return its ID. It applies to the epoch that this node sees now."""
+    async def submit(self, kind: IntentKind, group: str, node: str | None, who: str, why: str, seen_epoch: int | None = None) -> str:
+        """Store an operator request, or pass it to Sentinel, and return its ID. It applies to `seen_epoch`, or else to the current one."""
         if group in self._sentinel_groups:
             return await self._sentinel_groups[group].submit(kind, node, who, why)
         self._require_admission(group)
@@ -200,17 +203,27 @@ class GroupOperations:
         if record is None:
             causes = () if loop is None or loop.decision is None else loop.decision.forecast.blocking
             raise CoordinationRefused(f"this node sees no lease of group {group}: {'; '.join(causes) or 'it has not read one yet'}")
-        identity = await submit(self.coordinator_of(group), self._clock, group, kind, node, who, why, TIMEOUT_S)
+        coordinator = self.coordinator_of(group)
+        identity = await submit(coordinator, self._clock, group, kind, node, who, why, TIMEOUT_S, seen_epoch=seen_epoch)
+        expiry = expire_unless_finished(coordinator, self._clock, group, identity, partial(self._obstacle, group, kind))
+        task = asyncio.create_task(expiry, name=f"expire request {identity}")
+        self._expiries.add(task)
+        task.add_done_callback(self._expiries.discard)
         self._audit.note(EventKind.INTENT_SUBMITTED, group, record.epoch, f"{kind.value} requested by {who}: {why}", identity=identity)
         return identity
 
+    def _obstacle(self, group: str, kind: IntentKind) -> str:
+        return obstacle_to(kind, self._loops[group].view, self._clock.now())
+
     async def intent(self, group: str, identity: str) -> StoredIntent | None:
+        """Return a request. While it is pending, its `sentence` says what prevents it, if that is known."""
         if group in self._sentinel_groups:
             return self._sentinel_groups[group].intent(identity)
         key = intent_key(group, identity)
         snapshot = await self.coordinator_of(group).read(key, TIMEOUT_S)
         entry = snapshot.entries.get(key)
-        return None if entry is None else decode(StoredIntent, entry.value)
+        stored = None if entry is None else decode(StoredIntent, entry.value)
+        return stored if stored is None or stored.outcome is not None else replace(stored, sentence=self._obstacle(group, stored.kind))
 
     def forward_sentinel_event(self, master: str, sentence: str) -> tuple[str, ...]:
         """Pass a Sentinel event to the groups that use `master`, so that they poll again, and return their names.

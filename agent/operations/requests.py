@@ -89,7 +89,10 @@ class GroupRequest(ABC):
                     break
                 if intent.outcome is not None:
                     return intent
-                await self._show_pending()
+                if intent.sentence:
+                    self.show(f"waiting: {intent.sentence}")
+                else:
+                    await self._show_pending()
             except self.unreachable_error as error:
                 failure = str(error)
                 self.show(failure)

@@ -6,7 +6,7 @@ import asyncio
 import re
 from collections.abc import Iterator
 from functools import partial
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from aiohttp import web
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
@@ -31,6 +31,10 @@ BodyT = TypeVar("BodyT", bound=BaseModel)
 
 WHO = web.RequestKey("who", str)
 """The client's identity, as the access rules determined it."""
+SEEN = web.RequestKey("seen", dict)
+"""The state that a changing request names."""
+CONDITION_KEYS = ("stamp", "seen")
+"""The keys of a body that conditions.py reads."""
 
 COORDINATOR_TIMEOUT_S = 5.0
 """The time limit for a request to the coordinator."""
@@ -175,9 +179,10 @@ class ApiHandlers:
         if body.node is not None and (body.kind is not IntentKind.SWITCHOVER or body.node not in {member.name for member in group.members}):
             raise web.HTTPBadRequest(text=f"node: expected a member of {body.group}, and only for a switchover")
         who = requester_of(request, body.who)
+        seen_epoch = group.epoch if "epoch" in request[SEEN] else None  # this agent's view may be behind the coordinator
         try:
             async with asyncio.timeout(COORDINATOR_TIMEOUT_S):
-                identity = await self._groups.submit(body.kind, body.group, body.node, who, one_line(body.why))
+                identity = await self._groups.submit(body.kind, body.group, body.node, who, one_line(body.why), seen_epoch)
         except CoordinationRefused:
             raise
         except (CoordinationError, TimeoutError) as error:
@@ -255,13 +260,23 @@ async def json_body(kind: type[BodyT], request: web.Request) -> BodyT:
     return parse_body(kind, await request.read())
 
 
-def parse_body(kind: type[BodyT], body: bytes) -> BodyT:
+def json_object(body: bytes) -> dict[str, Any] | None:
+    """Return the body's values, or None if it is not a JSON object."""
     try:
         values = from_json(body)
     except ValueError:
-        values = None
-    if not isinstance(values, dict):
+        return None
+    return values if isinstance(values, dict) else None
+
+
+def parse_body(kind: type[BodyT], body: bytes) -> BodyT:
+    values = json_object(body)
+    if values is None:
         raise web.HTTPBadRequest(text="the body: expected a JSON object")
+    return validated_body(kind, {key: value for key, value in values.items() if key not in CONDITION_KEYS})
+
+
+def validated_body(kind: type[BodyT], values: dict[str, Any]) -> BodyT:
     validated = validate(kind, values, Section({}))
     if validated.model is None or validated.problems:
         first = validated.problems[0]

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from functools import partial
 
@@ -24,7 +24,7 @@ from agent.reporting.metrics import Metrics
 from agent.toolkit.errors import CoordinationError, CoordinationRefused, QuorateError, RequestRefused
 from agent.toolkit.security.tls import server_context
 from agent.toolkit.text import size_text
-from agent.web import alerts, api, gates, heartbeats, jobs, orders, page, patroni_routes, probes, silences, traffic, uptime
+from agent.web import alerts, api, conditions, gates, heartbeats, jobs, orders, page, patroni_routes, probes, silences, traffic, uptime
 from agent.web.access import Access, AccessLevel
 from agent.web.connections import Connection
 from agent.web.live import LiveUpdates
@@ -46,6 +46,26 @@ _HEADERS = {
     "Content-Security-Policy": "default-src 'self'; frame-ancestors 'none'; form-action 'none'; base-uri 'none'",
     "Referrer-Policy": "no-referrer",
 }
+
+CHANGES: Mapping[str, conditions.StateReader | None] = {
+    "/api/v1/intents": conditions.of_group,
+    "/api/v1/groups/{group}/restart": conditions.of_group,
+    "/api/v1/groups/{group}/orders/plan": None,
+    "/api/v1/groups/{group}/orders": conditions.of_group,
+    "/api/v1/groups/{group}/orders/{identity}/withdraw": conditions.of_group,
+    "/api/v1/jobs/plan": None,
+    "/api/v1/jobs": conditions.of_job_subject,
+    "/api/v1/jobs/{identity}/abort": conditions.of_job,
+    "/api/v1/jobs/{identity}/confirm": conditions.of_job,
+    "/api/v1/traffic/{name}": conditions.of_split,
+    "/api/v1/traffic/{name}/release": conditions.of_split,
+    "/api/v1/remediations/{identity}/approve": conditions.of_run,
+    "/api/v1/remediations/pause": conditions.of_remediations,
+    "/api/v1/remediations/resume": conditions.of_remediations,
+    "/api/v1/silences": conditions.of_silences,
+    "/api/v1/silences/end": conditions.of_silences,
+}
+"""The state that each of the operator's requests may name, or None if it changes nothing. The server does not start if one is missing."""
 
 RouteHandler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 Route = tuple[str, str, AccessLevel, RouteHandler]
@@ -81,6 +101,7 @@ def make_app(sources: Sources, metrics: Metrics, access: Access, peers: PeerHand
         ("GET", "/api/v1/explain/{group}", AccessLevel.READ, handlers.explain),
         ("GET", "/api/v1/events", AccessLevel.READ, handlers.events),
         ("GET", "/api/v1/live", AccessLevel.READ, live.stream),
+        ("GET", "/api/v1/stamp", AccessLevel.READ, partial(conditions.issue_stamp, access.replays)),
         ("GET", "/api/v1/intents/{group}/{identity}", AccessLevel.READ, handlers.intent),
         ("POST", "/api/v1/intents", AccessLevel.WRITE, handlers.submit),
         ("POST", "/api/v1/groups/{group}/restart", AccessLevel.WRITE, handlers.restart),
@@ -101,7 +122,9 @@ def make_app(sources: Sources, metrics: Metrics, access: Access, peers: PeerHand
         ("GET", "/", AccessLevel.READ, page.asset),
         ("GET", "/static/{name}", AccessLevel.READ, page.asset),
     )
-    for method, path, level, handler in routes:
+    for method, path, level, unguarded in routes:
+        read_state = CHANGES[path] if (method != "GET" and level is AccessLevel.WRITE) else None
+        handler = unguarded if read_state is None else conditions.guarded(unguarded, read_state, sources, access.replays)
         app.router.add_route(method, path, _with_authorization(access, level, handler))
         if method == "GET" and path not in STREAMS:
             app.router.add_route("HEAD", path, _with_authorization(access, level, handler))

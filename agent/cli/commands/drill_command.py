@@ -82,6 +82,7 @@ def drill(
         command.dry_run()
         return
     if kind in (Drill.SWITCHOVER, Drill.KILL) and not yes:
+        command = command.for_current_leader()
         _confirm(command, kind, may_lose_writes=kind is Drill.KILL and section.engine != "service" and section.durability != "sync")
     command.run(reason, detach=detach)
 

@@ -12,7 +12,7 @@ import typer
 
 from agent.cli.api_client import ApiClient
 from agent.cli.errors import Refused
-from agent.cli.job_progress import client_for, follow, prompt_for_confirmation, report, result_lines, split_client
+from agent.cli.job_progress import client_for, confirm_job, follow, prompt_for_confirmation, report, result_lines, split_client
 from agent.cli.operator_requests import DetachOption, ReasonOption, operator_name
 from agent.cli.options import ClientOptions, Output, client_command, echo, echo_json
 from agent.reporting.job_status import JobList, JobOutcome, JobStatus
@@ -153,7 +153,7 @@ def confirm(
         raise Refused(f"{job.question.removesuffix('.')}. To accept this without a terminal, add --yes --accept-data-loss")
     if not answer:
         raise Refused("cancelled; the job is still waiting")
-    job = client.post(f"/api/v1/jobs/{identity}/confirm", {"who": operator_name()}, is_repeatable=True).parsed(JobStatus)
+    job = confirm_job(client, job)
     if not detach:
         job = follow(client, job, None, after_event=job.events[-1].number if job.events else 0)
     report(job, options.output)

@@ -9,7 +9,6 @@ host's server and kernel, and leaves the server running.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import os
 import sys
 import time
@@ -29,6 +28,7 @@ from agent.cli.operator_requests import (
     YesOption,
     confirm,
     group_status,
+    leadership,
     require_member,
     warn_of_switchover,
 )
@@ -53,6 +53,7 @@ from agent.decision.view import IntentKind
 from agent.operations.requests import RequestResult
 from agent.reporting.inventories import REPORT_PERIODS
 from agent.reporting.remedies import remedies
+from agent.reporting.status import GroupStatus
 from agent.toolkit.errors import UsageError
 from agent.toolkit.files import is_locked
 from agent.toolkit.system.machine import runs_in_container
@@ -127,21 +128,27 @@ def _execute(
     if node is not None:
         require_member(configuration, group, node, "--to ")
     client = options.client(configuration)
-    leader = epoch = None
+    response = client.get(f"/api/v1/groups/{group}")
+    status = response.parsed(GroupStatus)
+    leader = None
     if kind is IntentKind.SWITCHOVER:
-        with contextlib.suppress(NoAgentReachable):  # submitting the request reports this error
-            status = group_status(client, group)
-            leader = status.leader
-            epoch = status.epoch
-            for site in status.sites:
-                if node in site.nodes and site.coordinator_up is not None and not site.is_active:
-                    raise Refused(f"{node} is in the standby site. Use `quorate switchover {group} --site {site.name}`")
-            warn_of_switchover(status)
+        leader = status.leader
+        for site in status.sites:
+            if node in site.nodes and site.coordinator_up is not None and not site.is_active:
+                raise Refused(f"{node} is in the standby site. Use `quorate switchover {group} --site {site.name}`")
+        warn_of_switchover(status)
     if question and sys.stdin.isatty() and not confirm(question):
         raise Refused("cancelled")
     has_routing = bool(configuration.groups[group].follows_leader)
-    request = ApiRequest(client=client, group=group, reason=reason, has_routing=has_routing, show=ChangePrinter())
-    result = asyncio.run(request.submit(kind, node) if no_wait else request.run(kind, node, leader, epoch))
+    request = ApiRequest(
+        client=client.preferring(response.node),
+        group=group,
+        reason=reason,
+        has_routing=has_routing,
+        seen=leadership(status),
+        show=ChangePrinter(),
+    )
+    result = asyncio.run(request.submit(kind, node) if no_wait else request.run(kind, node, leader, status.epoch))
     _report(kind, request, result or RequestResult(None), options.output)
 
 
@@ -206,7 +213,8 @@ def restart(
         warn_of_switchover(status)
         if not yes and sys.stdin.isatty() and not confirm(f"{name} is the leader of {group}. Switch over to another member first?"):
             raise Refused("cancelled")
-    JobCommand(client, group, "restart", {"member": name, "switchover": is_leader, **shared}, options.output).run(reason, detach=detach)
+    parameters = {"member": name, "switchover": is_leader, **shared}
+    JobCommand(client, group, "restart", parameters, options.output, leadership(status)).run(reason, detach=detach)
 
 
 def _restart_in_turn(command: JobCommand, renew_s: float, reason: str, *, dry_run: bool, yes: bool, detach: bool) -> None:
@@ -214,6 +222,7 @@ def _restart_in_turn(command: JobCommand, renew_s: float, reason: str, *, dry_ru
     if dry_run:
         command.dry_run()
         return
+    command = command.for_current_leader()
     plan = command.plan()
     if plan.refusal:
         raise Refused(plan.refusal)

@@ -9,7 +9,7 @@ from typing import Annotated
 
 import typer
 
-from agent.cli.api_client import ApiClient
+from agent.cli.api_client import ApiClient, Seen
 from agent.cli.defaults import DEFAULT_FILE
 from agent.cli.errors import NoAgentReachable, Refused
 from agent.cli.operator_requests import ReasonOption, operator_name
@@ -85,7 +85,8 @@ def approve(
     configuration = options.configuration()
     client = options.client(configuration)
     matching_runs = [entry for entry in _runs(client) if entry.identity == run]
-    client.post(f"/api/v1/remediations/{run}/approve", {"who": operator_name()})
+    seen = next((Seen({"steps_taken": entry.steps_taken}) for entry in matching_runs), None)
+    client.post(f"/api/v1/remediations/{run}/approve", {"who": operator_name()}, seen=seen)
     echo("approved")
     for entry in matching_runs:
         _print_steps(configuration, entry)

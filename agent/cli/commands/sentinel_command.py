@@ -77,7 +77,7 @@ def sentinel_event(
     node_name = local_node(configuration, node)
     try:
         client_of(configuration, node_name, token_file).only(node_name).post(
-            "/api/v1/sentinel-event", {"master": master, "sentence": sentence[:300]}
+            "/api/v1/sentinel-event", {"master": master, "sentence": sentence[:300]}, expires=False
         )
     except NoAgentReachable as error:
         echo_stderr(f"quorate: {error}")

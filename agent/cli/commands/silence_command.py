@@ -84,7 +84,7 @@ def _duration_s(text: str) -> float:
     return duration_s
 
 
-def _send(configuration: Configuration, options: ClientOptions, path: str, body: object) -> tuple[SilenceStatus, ...]:
+def _send(configuration: Configuration, options: ClientOptions, path: str, body: Mapping[str, object]) -> tuple[SilenceStatus, ...]:
     """Send the request to one agent for each coordinator, and return the silences that are then in force."""
     client = options.client(configuration)
     responses = []

@@ -8,13 +8,14 @@ from typing import Annotated
 
 import typer
 
-from agent.cli.api_client import ApiClient, client_at, read_known_agents
+from agent.cli.api_client import ApiClient, Seen, client_at, read_known_agents
 from agent.cli.errors import NoAgentReachable, Refused
 from agent.cli.job_progress import JobCommand, split_client
 from agent.cli.operator_requests import DetachOption, ReasonOption, operator_name
 from agent.cli.options import ClientOptions, Output, client_command, echo, echo_json
 from agent.cli.views.traffic_view import traffic_lines
 from agent.configuration.sections.traffic import validate_rollout_steps
+from agent.reporting.seen import split_state
 from agent.reporting.traffic_status import CONFIRM_TIMEOUT_S, SETTLE_S, TrafficStatus, WeightsAccepted
 from agent.toolkit.errors import UsageError
 from agent.toolkit.polling import Polling
@@ -120,7 +121,8 @@ def traffic(
         _show(before, options.output)
         return
     body = {"who": operator_name(), "why": reason, **({} if release else {"weights": new_weights, "force": force})}
-    response = client.preferring(response.node).post(f"{_path(name)}/release" if release else _path(name), body, is_repeatable=True)
+    path = f"{_path(name)}/release" if release else _path(name)
+    response = client.preferring(response.node).post(path, body, seen=Seen(split_state(before), _path(name)), is_repeatable=True)
     serial = response.parsed(WeightsAccepted).serial
     _verify(client.preferring(response.node), before, serial, options.output, is_forced=force)
 

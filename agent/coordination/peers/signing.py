@@ -114,6 +114,11 @@ class ReplayGuard:
         """Return a new stamp: this agent's incarnation and its current boot clock."""
         return f"{self._incarnation}-{self._clock.now().boot_ns}"
 
+    def is_valid(self, stamp: str) -> bool:
+        """Return whether this agent process has issued the stamp, and it has not expired."""
+        issued_ns = self._stamp_issued_ns(stamp)
+        return issued_ns is not None and 0 <= self._clock.now().boot_ns - issued_ns <= self._ttl_ns
+
     def admit(self, request: SignedRequest) -> bool:
         """Return whether the request's stamp is valid and its nonce is new. Call it only for a correct signature."""
         now_ns = self._clock.now().boot_ns
@@ -121,7 +126,7 @@ class ReplayGuard:
         self._expire_nonces(now_ns)
         nonce_id = (request.sender, request.nonce)
         is_replay = nonce_id in self._nonces
-        if issued_ns is None or not 0 <= now_ns - issued_ns <= self._ttl_ns or is_replay or len(self._nonces) >= MAX_NONCES:
+        if issued_ns is None or not self.is_valid(request.stamp) or is_replay or len(self._nonces) >= MAX_NONCES:
             return False
         self._nonces[nonce_id] = issued_ns
         return True

@@ -10,14 +10,18 @@ from pathlib import Path
 
 import pytest
 import trustme
+from aiohttp import web
 
 from agent.cli import api_client
 from agent.cli.api_client import ApiClient, client_of
 from agent.cli.errors import NoAgentReachable, Refused
+from agent.cli.operator_requests import leadership
 from agent.cli.options import ClientOptions, load_configuration
 from agent.configuration.model import Api, ApiTls
 from agent.toolkit.errors import ConfigurationError, CoordinationError, CoordinationRefused
+from agent.web import conditions, server
 from agent.web.access import Access
+from tests.polling import WAIT_LIMIT_S
 from tests.unit.agent.cli.conftest import running_agent, write_config
 from tests.unit.agent.web.fake_agent import FakeAgent
 from tests.unit.agent.web.test_access import OPERATOR, tokens
@@ -93,11 +97,38 @@ def test_refused_or_unanswered_write_is_not_sent_to_another_node() -> None:
         pytest.raises(Refused, match="too many"),
     ):
         client(first_port, second_port).post("/api/v1/intents", PAUSE_REQUEST)
-    with raw_server(b"") as silent_port, running_agent(other) as second_port, pytest.MonkeyPatch.context() as patch:
-        patch.setattr(api_client, "RESPONSE_TIMEOUT_S", 0.3)
+    with running_agent(FakeAgent(hangs=True)) as silent_port, running_agent(other) as second_port, pytest.MonkeyPatch.context() as patch:
+        patch.setattr(server, "REQUEST_TIMEOUT_S", 4.0)
         with pytest.raises(NoAgentReachable, match="may have been carried out"):
             client(silent_port, second_port).post("/api/v1/intents", PAUSE_REQUEST)
     assert not other.intents
+
+
+def test_write_is_not_sent_to_a_hung_agent(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(api_client, "RESPONSE_TIMEOUT_S", 0.3)
+    with socket.create_server(("127.0.0.1", 0)) as hung:
+        with pytest.raises(NoAgentReachable, match="cannot get an answer"):
+            client(hung.getsockname()[1]).post("/api/v1/intents", PAUSE_REQUEST)
+        hung.settimeout(WAIT_LIMIT_S)
+        with hung.accept()[0] as connection:
+            assert connection.recv(65536).startswith(b"GET ")
+
+
+@pytest.mark.parametrize("issues_stamps", [True, False], ids=["current", "0.6.0"])
+def test_write_is_refused_if_the_state_has_changed(monkeypatch: pytest.MonkeyPatch, *, issues_stamps: bool) -> None:
+    async def not_found(*_arguments: object) -> None:
+        raise web.HTTPNotFound
+
+    if not issues_stamps:
+        monkeypatch.setattr(conditions, "issue_stamp", not_found)
+    agent = FakeAgent()
+    seen = leadership(agent.document.groups[0])
+    with running_agent(agent) as port:
+        client(port).post("/api/v1/intents", PAUSE_REQUEST, seen=seen)
+        agent.swap_leader()
+        with pytest.raises(Refused, match='leader was "pg1" and is now "pg2"'):
+            client(port).post("/api/v1/intents", PAUSE_REQUEST, seen=seen)
+    assert len(agent.intents) == 1
 
 
 @pytest.mark.timeout(30)

@@ -82,7 +82,7 @@ def test_requests_are_signed_with_a_token_that_is_stored_as_a_hash(tokens: Token
             client(port, token=HASH).post(PATH, PAUSE)
     assert [intent.who for intent in agent.intents.values()] == ["token anna"]
     wire = b"".join(sent).decode()
-    assert wire.count("Authorization") == 8
+    assert wire.count("Authorization") == 2 * (4 + 3)  # each POST follows the request for its stamp
     assert [secret for secret in (TOKEN, TOKEN.encode().hex(), HASH, "Bearer") if secret in wire] == []
 
 
@@ -144,6 +144,11 @@ def bearer_only_server(uid: int | None = None) -> Iterator[tuple[int, list[str]]
 
     class Handler(BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
+
+        def do_GET(self) -> None:
+            self.send_response_only(404)
+            self.send_header("Content-Length", "0")
+            self.end_headers()
 
         def do_POST(self) -> None:
             self.rfile.read(int(self.headers["Content-Length"]))

@@ -59,7 +59,7 @@ class WestAgent(FakeAgent):
         writes = WritesStatus(taken=bool(leader), node=leader, for_s=1.0)
         return replace(sample, name=name, leader=leader, members=members, writes=writes, sync_set=(), is_strict=name == self.strict_group)
 
-    async def submit(self, kind: IntentKind, group: str, node: str | None, who: str, why: str) -> str:
+    async def submit(self, kind: IntentKind, group: str, node: str | None, who: str, why: str, _seen_epoch: int | None = None) -> str:
         self.leaders[group] = node
         return await super().submit(kind, group, node, who, why)
 

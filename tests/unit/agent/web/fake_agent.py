@@ -150,7 +150,7 @@ class FakeAgent:
         await self._inject_failure()
         return self.intents.get(f"{group}/{identity}")
 
-    async def submit(self, kind: IntentKind, group: str, node: str | None, who: str, why: str) -> str:
+    async def submit(self, kind: IntentKind, group: str, node: str | None, who: str, why: str, _seen_epoch: int | None = None) -> str:
         await self._inject_failure()
         identity = f"a{len(self.intents) + 1}"
         outcome, sentence = self.request_outcome or (None, "")

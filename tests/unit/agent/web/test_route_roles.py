@@ -46,6 +46,7 @@ ROUTES = {
         "GET /api/v1/explain/{group}",
         "GET /api/v1/events",
         "GET /api/v1/live",
+        "GET /api/v1/stamp",
         "GET /api/v1/intents/{group}/{identity}",
         "GET /api/v1/groups/{group}/orders/{identity}",
         "GET /api/v1/jobs",

@@ -10,11 +10,12 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 
+from agent.configuration.model import Configuration
 from agent.decision.blocker import Blocker
 from agent.decision.event_kind import ConditionKind, EventKind
 from agent.decision.findings import Finding, FindingState
 from agent.decision.severity import Severity
-from agent.notifications.notices import Notice, Stage
+from agent.notifications.notices import OUTAGES, Notice, Stage
 from agent.policies.remediation import Verdict as Outcome
 from agent.reporting.backup_status import backup_check_name
 from agent.reporting.check_verdicts import (
@@ -41,7 +42,6 @@ MAX_PENDING_S = 60.0
 """A finding that stays unknown for this long after a failure puts its group at risk."""
 NO_STEP = Step()
 NO_LABELS: Mapping[str, Mapping[str, str]] = {}
-OUTAGES = (ConditionKind.NO_WRITES, ConditionKind.SITE_LOST, ConditionKind.TRAFFIC_OUTAGE)
 REPLACES = {ConditionKind.SITE_LOST: ConditionKind.NO_WRITES, ConditionKind.TRAFFIC_OUTAGE: ConditionKind.TRAFFIC}
 
 
@@ -231,21 +231,27 @@ def _backup_conditions(document: StatusDocument) -> Iterator[AlertCondition]:
         yield condition
 
 
-def unknown_backup_conditions(document: StatusDocument, groups: Iterable[str]) -> Iterator[AlertCondition]:
-    """Yield an unknown condition for each of these groups whose backups this node has no status of, so that none counts as removed."""
-    for group in sorted({*groups} - {backups.group for backups in document.backups}):
-        yield AlertCondition(ConditionKind.CHECK, backup_check_name(group), None, "")
+def configured_conditions(configuration: Configuration) -> Iterator[AlertCondition]:
+    """Yield an unknown condition for everything configured that a node may have no status of, so that none of it counts as removed."""
+    subjects = {
+        (ConditionKind.NO_WRITES, ConditionKind.AT_RISK, ConditionKind.SITE_LOST): [*configuration.groups],
+        (ConditionKind.TRAFFIC, ConditionKind.TRAFFIC_OUTAGE): [*configuration.traffic],
+        (ConditionKind.GATE,): [subject for gate in configuration.gates for subject in (gate, f"results for {gate}")],
+        (ConditionKind.CHANNEL,): [f"{channel} on {node}" for channel in configuration.notifications for node in configuration.nodes],
+        (ConditionKind.CHECK,): [backup_check_name(name) for name, group in configuration.groups.items() if group.backups is not None],
+    }
+    return (AlertCondition(kind, name, None, "") for kinds, names in subjects.items() for kind in kinds for name in names)
 
 
 def withdrawn_conditions(notified: Iterable[str], selected: Mapping[str, AlertCondition]) -> Iterator[AlertCondition]:
-    """Yield a condition for each notified key that is gone: a group's finding, or a check that was removed or is no longer selected."""
+    """Yield a condition for each notified key that is gone: a group's finding, or a subject that was removed or is no longer selected."""
     for key in (key for key in notified if key not in selected):
         event, _, subject = key.partition("/")
         if (whole := selected.get(whole_of(key))) is not None:
             gone = replace(whole, finding=key.removeprefix(f"{whole.key}/"), is_failing=False)
             yield gone if whole.is_complete else replace(gone, is_failing=None, sentence="")
-        elif event == ConditionKind.CHECK:
-            yield AlertCondition(ConditionKind.CHECK, subject, False, f"{subject} may still be failing, but was removed from this channel")  # noqa: FBT003
+        elif key == whole_of(key) and event in set(ConditionKind):
+            yield AlertCondition(ConditionKind(event), subject, False, f"{subject} may still be failing, but was removed from this channel")  # noqa: FBT003
 
 
 def _gate_conditions(document: StatusDocument) -> Iterator[AlertCondition]:

@@ -16,8 +16,8 @@ from agent.coordination.coordinator import Snapshot
 from agent.coordination.values import decode, encode
 from agent.decision.event_kind import ConditionKind
 from agent.decision.transaction import Operation, Verb
-from agent.notifications.conditions import OUTAGES, AlertCondition, whole_of
-from agent.notifications.notices import Message, Notice, Stage
+from agent.notifications.conditions import AlertCondition, whole_of
+from agent.notifications.notices import OUTAGES, Message, Notice, Stage
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
 KEY_PREFIX = "_notify/"
@@ -25,6 +25,8 @@ KEY_PREFIX = "_notify/"
 MAX_NOTIFIED = 1000
 """The limit on open problems that have been notified. Further ones are not notified."""
 MAX_UNSENT = 3
+MAX_SHARED_OMITTED = 230
+"""How many of a message's further notices another node can take over. The log must fit into one value of the coordinator."""
 MAX_MARKS = 50
 
 
@@ -38,6 +40,8 @@ class NotifiedProblem:
     """The number of notifications that were sent about it."""
     was_down: bool = True
     """Whether `AlertCondition.is_down` was set in any of those notifications."""
+    has_escalated: bool = False
+    """It was notified before it was down, and again when it was."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,14 +59,17 @@ class NotificationLog:
     known: Mapping[str, NotifiedProblem]
     unsent: tuple[UnsentMessage, ...] = ()
     marks: tuple[str, ...] = ()
+    installation: str = ""
+    """That of the first message. It is kept, so that an incident can be closed after the configuration has changed."""
 
     def with_message(self, known: Mapping[str, NotifiedProblem], message: Message, marks: tuple[str, ...]) -> NotificationLog:
         """Return a copy of the notification log with `message` added as unsent.
 
         `known` replaces the log's notified problems, and already includes the changes that the message announces.
         """
-        unsent = (*self.unsent, UnsentMessage(message, (message.node,)))[-MAX_UNSENT:]
-        return NotificationLog(known, unsent, (*self.marks, *marks)[-MAX_MARKS:])
+        shared = replace(message, omitted=tuple(notice.brief() for notice in message.omitted[:MAX_SHARED_OMITTED]))
+        unsent = (*self.unsent, UnsentMessage(shared, (message.node,)))[-MAX_UNSENT:]
+        return NotificationLog(known, unsent, (*self.marks, *marks)[-MAX_MARKS:], message.installation)
 
     def without(self, messages: frozenset[str]) -> NotificationLog:
         """Return a copy of the notification log without these unsent messages.
@@ -339,10 +346,13 @@ def _update_for(timing: ChannelTiming, inputs: NotifierInput, key: str) -> _Upda
     failing_s = max(0.0, inputs.wall_s - problem.began_wall_s)
     if not observation.is_failing:
         notice = condition.notice(Stage.OVER, inputs.wall_s, max(0.0, failing_s - duration_s))
+        notice = replace(notice, has_escalated=problem.has_escalated)
         delay_s = timing.after_s * (NON_URGENT_DELAY_FACTOR if condition.finding else 1)  # the rest of the group may recover too
         return _Update(key, notice, None, duration_s >= delay_s) if duration_s >= timing.after_s / 2 else None
     is_worse = is_down_long_enough and not problem.was_down
     if condition.finding or (not is_worse and observer_elapsed_s(notified_at, inputs.now) < timing.repeat_s):
         return None
-    reminded = replace(problem, by=inputs.node, times=problem.times + 1, was_down=problem.was_down or condition.is_down)
-    return _Update(key, condition.notice(Stage.BEGAN if is_worse else Stage.LASTS, inputs.wall_s, failing_s), reminded, is_due=True)
+    has_escalated = problem.has_escalated or (condition.is_down and not problem.was_down)
+    reminded = NotifiedProblem(inputs.node, problem.began_wall_s, problem.times + 1, problem.was_down or condition.is_down, has_escalated)
+    notice = condition.notice(Stage.BEGAN if is_worse else Stage.LASTS, inputs.wall_s, failing_s)
+    return _Update(key, replace(notice, has_escalated=has_escalated), reminded, is_due=True)

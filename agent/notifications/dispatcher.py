@@ -32,7 +32,7 @@ from agent.notifications.dedup import (
     update_observations,
     write_operation,
 )
-from agent.notifications.notices import MAX_NOTICES, build_message
+from agent.notifications.notices import MAX_NOTICES, Notice, Stage, build_message
 from agent.notifications.outbox import Outbox
 from agent.reporting.events import Event
 from agent.reporting.status import Level
@@ -61,18 +61,22 @@ class ChannelDispatcher:
         link: str,
         clock: Clock,
         coordinator: Coordinator,
-        make_outbox: Callable[[Callable[[str], bool], Callable[[frozenset[str]], None]], Outbox],
+        make_outbox: Callable[[Callable[[str], bool], Callable[[frozenset[str]], None], Callable[[Iterable[Notice]], None]], Outbox],
         read_outages: OutageReader | None = None,
+        installation: str = "",
     ) -> None:
         self.name = name
         self._read_outages = read_outages
         self._node = node
         self._link = link
+        self._installation = installation
         self._channel = channel
         self._clock = clock
         self._coordinator = coordinator
         self._timing = ChannelTiming(channel.after, channel.repeat)
-        self.outbox = make_outbox(lambda message: self._stored.sent_log.is_taken_over(message, node), self._mark_as_needing_no_takeover)
+        self.outbox = make_outbox(
+            lambda message: self._stored.sent_log.is_taken_over(message, node), self._mark_as_needing_no_takeover, self._on_delivered
+        )
         self._stored = VersionedLog()
         self._unrecorded: dict[str, NotifiedProblem | None] = {}
         """The notifications that were sent while the coordinator was unavailable, and are not recorded there yet."""
@@ -135,6 +139,18 @@ class ChannelDispatcher:
     def _mark_as_needing_no_takeover(self, messages: frozenset[str]) -> None:
         self._settled |= messages
 
+    def _on_delivered(self, notices: Iterable[Notice]) -> None:
+        """Make the log agree with what a receiver was told last.
+
+        A delayed notice can arrive after another node has reported the opposite. The next poll then sends the correction.
+        """
+        notified = self._notified()
+        for notice in (notice for notice in notices if notice.stage is not Stage.HAPPENED):
+            if notice.stage is Stage.OVER and notice.problem in notified:
+                self._unrecorded[notice.problem] = None
+            elif notice.stage is not Stage.OVER and notice.problem not in notified:
+                self._unrecorded[notice.problem] = NotifiedProblem(self._node, notice.wall_s, has_escalated=notice.has_escalated)
+
     def _notified(self) -> dict[str, NotifiedProblem]:
         """Return the problems that have already been notified on this channel.
 
@@ -180,6 +196,7 @@ class ChannelDispatcher:
         concurrent = self._stored.concurrent_with(events)
         notices = (*due_now.notices, *concurrent.values())
         message = build_message(self._clock.nonce(), self._node, wall_s, self._link, notices, self._dropped_events)
+        message = replace(message, installation=self._stored.sent_log.installation or self._installation)
         reported_count = self._dropped_events + len(events)
         marks = (*(event.mark for event in events if event.mark), *concurrent)
         written = await self._write(self._stored.sent_log.with_message(due_now.notified, message, marks))
@@ -259,7 +276,7 @@ class ChannelDispatcher:
                     self.outbox.put(unsent.message)
                 return
         if self._unrecorded or self._settled & {unsent.message.identity for unsent in sent_log.unsent}:
-            await self._write(NotificationLog(self._notified(), sent_log.unsent, sent_log.marks).without(self._settled))
+            await self._write(replace(sent_log, known=self._notified()).without(self._settled))
         else:
             self._settled = frozenset()
 

@@ -7,6 +7,7 @@ It is withheld while no other channel works, because that is the only way left t
 from __future__ import annotations
 
 import asyncio
+import hashlib
 from collections.abc import Callable, Collection, Coroutine, Mapping
 from dataclasses import dataclass
 from functools import partial
@@ -21,7 +22,7 @@ from agent.coordination.coordinator import Snapshot
 from agent.coordination.watch import Then, watch
 from agent.decision.findings import FindingState
 from agent.monitoring.context import SubsystemContext
-from agent.notifications.conditions import alert_conditions, channel_condition, unknown_backup_conditions
+from agent.notifications.conditions import AlertCondition, alert_conditions, channel_condition, configured_conditions
 from agent.notifications.dedup import KEY_PREFIX, RateLimit, VersionedLog, parse_logs
 from agent.notifications.dispatcher import ChannelDispatcher
 from agent.notifications.notices import VERSION, escape_for_chat
@@ -62,7 +63,7 @@ class Notifier:
         self._channels: dict[str, RunningChannel] = {}
         self._check_nodes: Mapping[str, frozenset[str]] = {}
         self._check_labels: Mapping[str, Mapping[str, str]] = {}
-        self._groups_with_backups: tuple[str, ...] = ()
+        self._configured_conditions: tuple[AlertCondition, ...] = ()
         self._sent_logs: dict[str, VersionedLog] = {}
         self._is_disconnected = False
         self._is_single_node = False
@@ -79,20 +80,20 @@ class Notifier:
         self._is_single_node = len(configuration.nodes) == 1
         self._check_nodes = {name: frozenset(check.on or configuration.nodes) for name, check in configuration.checks.items()}
         self._check_labels = {name: labels_of(check.labels) for name, check in configuration.checks.items()}
-        self._groups_with_backups = tuple(name for name, group in configuration.groups.items() if group.backups is not None)
+        self._configured_conditions = tuple(configured_conditions(configuration))
         configured = {name: (channel, link) for name, channel in configuration.notifications.items()}
         for name in [name for name, running in self._channels.items() if configured.get(name) != running.settings]:
             await self._stop_channel(self._channels.pop(name))
         self._metrics.set_channels(configured)
         for name, settings in configured.items():
             if name not in self._channels:
-                sender = self._build_sender(name, *settings)
+                sender = self._build_sender(name, *settings, installation_of(configuration, self._context.node))
                 run = sender.run if isinstance(sender, HeartbeatSender) else sender.outbox.run
                 self._channels[name] = RunningChannel(settings, sender, _start_supervised(name, run))
         if not self._tasks:
             self._tasks = (_start_supervised("looking", self._poll_loop), _start_supervised("listening", self._watch_logs))
 
-    def _build_sender(self, name: str, channel: Channel, link: str) -> ChannelDispatcher | HeartbeatSender:
+    def _build_sender(self, name: str, channel: Channel, link: str, installation: str) -> ChannelDispatcher | HeartbeatSender:
         transport = build_transport(channel, self._context.node)
         if channel.every is not None and isinstance(transport, WebhookTransport):
             return HeartbeatSender(name, transport, channel.every, self._metrics, self._status, self._may_send_heartbeat)
@@ -100,7 +101,7 @@ class Notifier:
         context = self._context
         make_outbox = partial(Outbox, name, context.node, transport, limit, context.clock, self._metrics, context.directory)
         dispatcher = ChannelDispatcher(
-            name, context.node, channel, link, context.clock, context.coordinator, make_outbox, context.read_outages
+            name, context.node, channel, link, context.clock, context.coordinator, make_outbox, context.read_outages, installation
         )
         dispatcher.set_sent_log(self._sent_logs.get(name, VersionedLog()))
         return dispatcher
@@ -153,8 +154,7 @@ class Notifier:
 
     async def _poll(self, dispatchers: list[ChannelDispatcher]) -> None:
         status = self._status()
-        known = alert_conditions(status, self._check_nodes, self._check_labels)
-        conditions = (*known, *unknown_backup_conditions(status, self._groups_with_backups))
+        conditions = (*self._configured_conditions, *alert_conditions(status, self._check_nodes, self._check_labels))  # the last counts
         reachable_nodes = self._context.results.reachable_nodes()
         channel_conditions = {name: channel_condition(status, name) for name in self._channels}
         polls = (
@@ -186,6 +186,13 @@ class Notifier:
 def _start_supervised(name: str, run: Callable[[], Coroutine[None, None, None]]) -> asyncio.Task[None]:
     """Start a task that logs any error and restarts. The component that reports failures must not itself fail silently."""
     return asyncio.create_task(keep_running(run, RESTART_DELAY_S, "notifications.broken", part=name), name=f"notifications {name}")
+
+
+def installation_of(configuration: Configuration, node: str) -> str:
+    """Return a name that the nodes of one site of an installation derive alike, and all others do not. Pure."""
+    cluster = configuration.coordination.cluster
+    nodes = sorted((name, entry.address, entry.api) for name, entry in configuration.nodes.items())
+    return hashlib.sha256(repr((cluster and cluster.prefix, configuration.nodes[node].site, nodes)).encode()).hexdigest()[:16]
 
 
 def web_ui_url(configuration: Configuration, node: str, *, in_container: bool) -> str:

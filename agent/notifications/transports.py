@@ -12,8 +12,8 @@ import os
 import re
 import ssl
 import sys
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import TypeVar
@@ -24,7 +24,9 @@ from actions.command import inherited_environment
 from actions.http_exchange import Request, exchange, read_headers
 from agent.configuration.notification_files import read_apprise_urls, read_webhook_url
 from agent.configuration.sections.notifications import Channel, Webhook
-from agent.notifications.notices import Message, text_of, title_of, webhook_body
+from agent.notifications.apprise_child import REFUSAL
+from agent.notifications.incidents import incidents_of
+from agent.notifications.notices import Message, text_of, texts_of, title_of, webhook_body
 from agent.toolkit.clients.http_response import SUCCESS_STATUSES
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.extras import install_command
@@ -40,17 +42,32 @@ WEBHOOK_TIMEOUT_S = 10.0
 APPRISE_TIMEOUT_S = 60.0
 """After this time the child process is killed, together with its descendants."""
 CHILD_SCRIPT = Path(__file__).with_name("apprise_child.py")
-MAX_OUTPUT_BYTES = 65536
+MAX_OUTPUT_BYTES = 1 << 20
+UNAVAILABLE = re.compile(r"HTTP (408|429|502|503|504)|connection|the (proxy|server)")
+ERROR_IN_BODY = re.compile(r'\s*\{\s*"ok"\s*:\s*false\b')
+"""How the APIs of Slack and Telegram begin the response to a request that has failed, even with the status 200."""
+
+
+@dataclass(frozen=True, slots=True)
+class Address:
+    """One recipient of a channel. `digest` identifies it without revealing it."""
+
+    digest: str
+    label: str
+    url: str = field(default="", repr=False)
 
 
 @dataclass(frozen=True, slots=True)
 class DeliveryResult:
-    """The delivery result for one address. `address_hash` identifies the address without revealing it."""
+    """The result for one address. `is_delivered`: nothing failed."""
 
     label: str
     is_delivered: bool
     sentence: str
-    address_hash: str = ""
+    is_unavailable: bool = False
+    """The receiver did not respond, or has asked for a pause, so another message would fail too."""
+    problems: tuple[str, ...] | None = None
+    """The problems that a service which keeps incidents has accepted. None for a receiver that gets whole messages."""
 
 
 def build_transport(channel: Channel, node: str) -> Transport:
@@ -73,8 +90,15 @@ class WebhookTransport:
         self._settings = settings
         self._node = node
 
-    async def send(self, message: Message, wall_s: float, delivered_to: frozenset[str] = frozenset()) -> tuple[DeliveryResult, ...]:
-        return () if delivered_to else (await self.post(webhook_body(message, wall_s)),)
+    async def addresses(self) -> tuple[Address, ...]:
+        return (Address("webhook", "webhook"),)
+
+    async def send(self, messages: Mapping[Address, Message], wall_s: float) -> tuple[DeliveryResult, ...]:
+        (message,) = messages.values()
+        result = await self.post(webhook_body(message, wall_s))
+        if REFUSAL.match(result.sentence) and (second := await self.post(webhook_body(message.brief(), wall_s))).is_delivered:
+            return (second,)
+        return (result,)
 
     async def post(self, body: dict[str, object], timeout_s: float = WEBHOOK_TIMEOUT_S) -> DeliveryResult:
         """Post a JSON body to the webhook."""
@@ -87,12 +111,14 @@ class WebhookTransport:
                 "the webhook", Request("POST", url, json.dumps(body), tls=self._settings.client_tls, proxy=self._proxy), headers, timeout_s
             )
         except ActionError as error:
-            return DeliveryResult(label, is_delivered=False, sentence=str(error))
+            return DeliveryResult(label, is_delivered=False, sentence=str(error), is_unavailable=True)
         except ConfigurationError as error:
-            return DeliveryResult(label, is_delivered=False, sentence="; ".join(error.problems))
+            return DeliveryResult(label, is_delivered=False, sentence="; ".join(error.problems), is_unavailable=True)
         excerpt = as_suffix(mask(response.text, also=secrets_in_url(url)))
         detail = ", a redirect. Configure the URL that it redirects to" if response.status in range(300, 400) else excerpt
-        return DeliveryResult(label, response.status in SUCCESS_STATUSES, f"HTTP {response.status}{detail}", "webhook")
+        sentence = f"HTTP {response.status}{detail}"
+        is_delivered = response.status in SUCCESS_STATUSES and not ERROR_IN_BODY.match(response.text)
+        return DeliveryResult(label, is_delivered, sentence, is_unavailable=bool(UNAVAILABLE.match(sentence)))
 
     def _url(self) -> str:
         settings = self._settings
@@ -110,30 +136,53 @@ class AppriseTransport:
         self._proxy = proxy
         self._file = file
 
-    async def send(self, message: Message, wall_s: float, delivered_to: frozenset[str] = frozenset()) -> tuple[DeliveryResult, ...]:
+    async def addresses(self) -> tuple[Address, ...]:
+        urls = await _read(partial(read_apprise_urls, self._file))
+        recipients = {address: line for line, url in urls for address in _for_each_recipient(url)}
+        return tuple(Address(_address_hash(url), _label(line, url), url) for url, line in recipients.items())
+
+    async def send(self, messages: Mapping[Address, Message], wall_s: float) -> tuple[DeliveryResult, ...]:
+        request = [
+            {"address": address.url, **_content(message, wall_s), "incidents": _incidents(message, wall_s)}
+            for address, message in messages.items()
+        ]
         try:
-            urls = await _read(partial(read_apprise_urls, self._file))
-            environment = await _read(partial(_child_environment, self._proxy))
-        except ConfigurationError as error:
-            return (DeliveryResult("Apprise", is_delivered=False, sentence="; ".join(error.problems)),)
-        recipients = ((line, address) for line, url in urls for address in _for_each_recipient(url))
-        addresses = [(line, address) for line, address in recipients if _address_hash(address) not in delivered_to]
-        if not addresses:
-            return ()
-        request = {"addresses": [address for _, address in addresses], "title": title_of(message), "body": text_of(message, wall_s)}
-        try:
-            results = await _run_child({**request, "level": str(webhook_body(message, wall_s)["level"])}, environment)
-        except ActionError as error:
-            return (DeliveryResult("Apprise", is_delivered=False, sentence=str(error)),)
-        pairs = zip(addresses, results, strict=True)
+            responses = await _run_child(request, await _read(partial(_child_environment, self._proxy)))
+        except (ActionError, ConfigurationError) as error:
+            return tuple(DeliveryResult("Apprise", is_delivered=False, sentence=str(error), is_unavailable=True) for _ in messages)
         return tuple(
-            DeliveryResult(_label(line, address), is_delivered, detail, _address_hash(address))
-            for (line, address), (is_delivered, detail) in pairs
+            DeliveryResult(address.label, not error, error or "accepted", bool(UNAVAILABLE.match(error)), problems)
+            for address, (error, problems) in zip(messages, responses, strict=True)
         )
 
 
 Transport = WebhookTransport | AppriseTransport
-"""`send` delivers to every address that is not in `delivered_to`. Errors of the receiver or in a file are returned, never raised."""
+"""`addresses` raises ConfigurationError. `send` delivers a message to each of some addresses, and returns their results in that order."""
+
+
+async def send_to_all(transport: Transport, message: Message, wall_s: float) -> tuple[DeliveryResult, ...]:
+    """Deliver one message to every address, once."""
+    try:
+        return await transport.send(dict.fromkeys(await transport.addresses(), message), wall_s)
+    except ConfigurationError as error:
+        return (unusable_file_result(error),)
+
+
+def unusable_file_result(error: ConfigurationError) -> DeliveryResult:
+    return DeliveryResult("Apprise", is_delivered=False, sentence="; ".join(error.problems))
+
+
+def _content(message: Message, wall_s: float) -> dict[str, object]:
+    brief = message.brief()
+    texts = {"texts": list(texts_of(message, wall_s)), "brief": text_of(brief, wall_s)}
+    return {"title": title_of(message), "brief_title": title_of(brief), "level": message.level.value, **texts}
+
+
+def _incidents(message: Message, wall_s: float) -> list[dict[str, object]]:
+    return [
+        {"problem": incident.problem, "keys": incident.keys, "is_over": incident.is_over, **_content(incident.message, wall_s)}
+        for incident in incidents_of(message)
+    ]
 
 
 def _for_each_recipient(url: str) -> list[str]:
@@ -167,8 +216,8 @@ def _child_environment(proxy: str | None) -> dict[str, str]:
     return environment | {name: value for name, value in {**trust, "http_proxy": proxy, "https_proxy": proxy}.items() if value}
 
 
-async def _run_child(request: dict[str, object], environment: dict[str, str]) -> list[tuple[bool, str]]:
-    """Run Apprise, and return for each address whether the message was delivered, with a description. Raises ActionError."""
+async def _run_child(request: list[dict[str, object]], environment: dict[str, str]) -> list[tuple[str, tuple[str, ...] | None]]:
+    """Run Apprise, and return the error and the accepted problems of each address. Raises ActionError."""
     output = Tail(MAX_OUTPUT_BYTES)
     stdin = memory_file("quorate-notice")
     try:
@@ -179,7 +228,7 @@ async def _run_child(request: dict[str, object], environment: dict[str, str]) ->
         response = json.loads(next(line for line in reversed(output.text.splitlines()) if line.startswith("{")))
         if "missing" in response:
             raise ActionError(f"the Python package apprise is not installed. Run: {install_command('notify')}")
-        return [(bool(result["taken"]), str(result["said"])) for result in response["addresses"]]
+        return [(result["error"], tuple(result["problems"]) if "problems" in result else None) for result in response["addresses"]]
     except TimeoutError:
         raise ActionError(f"Apprise timed out after {APPRISE_TIMEOUT_S:g} s and was killed") from None
     except (OSError, ValueError, KeyError, TypeError, StopIteration):

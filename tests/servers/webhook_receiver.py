@@ -18,6 +18,8 @@ class Receiver:
     port: int = 0
     status: int = 200
     text: str = "ok"
+    refuses: tuple[str, int] | None = None
+    """A request that contains this text gets this status."""
     headers: Mapping[str, str] = field(default_factory=dict)
     bodies: list[dict[str, Any]] = field(default_factory=list)
     accepted: list[dict[str, Any]] = field(default_factory=list)
@@ -43,6 +45,8 @@ async def receiving() -> AsyncIterator[Receiver]:
         receiver.bodies.append(body)
         receiver.request_headers.append(dict(request.headers))
         receiver.paths.append(request.path)
+        if receiver.refuses is not None and receiver.refuses[0] in await request.text():
+            return web.Response(status=receiver.refuses[1])
         if receiver.status < 300:
             receiver.accepted.append(body)
         return web.Response(status=receiver.status, text=receiver.text, headers=receiver.headers)

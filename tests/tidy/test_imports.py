@@ -257,7 +257,7 @@ INVALID_EXAMPLES = (
     (edge_violations, "agent/group/loop.py", "from agent.web import health\n"),
     (edge_violations, "agent/reporting/x.py", "import agent.daemon.app\n"),
     (edge_violations, "agent/daemon/app.py", "from agent.cli import status\n"),
-    (undeclared_imports, "agent/x.py", "import requests\n"),
+    (undeclared_imports, "agent/x.py", "import urllib3\n"),
 )
 VALID_EXAMPLES = (
     (layer_violations, "agent/decision/x.py", "from agent.decision import lease\nfrom agent.decision.view import View\n"),

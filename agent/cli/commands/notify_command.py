@@ -12,7 +12,7 @@ from agent.cli.errors import Refused
 from agent.cli.options import ConfigOption, NodeOption, echo, load_configuration, local_node, require_known
 from agent.configuration.sections.notifications import Channel
 from agent.notifications.notices import Notice, Stage, build_message
-from agent.notifications.transports import DeliveryResult, build_transport
+from agent.notifications.transports import DeliveryResult, build_transport, send_to_all
 from agent.reporting.status import Level
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import UsageError
@@ -59,5 +59,5 @@ async def _send_test_notice(channels: dict[str, Channel], node: str) -> list[tup
         "notify.test", node, Stage.HAPPENED, Level.GOOD, f"This is a test notification from quorate on {node}. No action is needed.", wall_s
     )
     message = build_message("test", node, wall_s, "", (notice,))
-    results = await asyncio.gather(*(build_transport(channel, node).send(message, wall_s) for channel in channels.values()))
+    results = await asyncio.gather(*(send_to_all(build_transport(channel, node), message, wall_s) for channel in channels.values()))
     return [(name, result) for name, channel_results in zip(channels, results, strict=True) for result in channel_results]

@@ -1,9 +1,11 @@
 from __future__ import annotations
 
+import json
 from dataclasses import replace
 
 import pytest
 
+from agent.configuration.loader import parse
 from agent.decision.event_kind import ConditionKind, EventKind
 from agent.decision.findings import Finding
 from agent.decision.severity import Severity
@@ -12,9 +14,9 @@ from agent.notifications.conditions import (
     AlertCondition,
     alert_conditions,
     channel_condition,
+    configured_conditions,
     event_notice,
     is_wanted,
-    unknown_backup_conditions,
     withdrawn_conditions,
 )
 from agent.notifications.notices import Stage
@@ -156,10 +158,11 @@ def test_unneeded_remediations_check_events_and_unsubscribed_events_are_not_noti
     ]
 
 
-def test_only_a_check_that_is_gone_is_withdrawn() -> None:
-    """The status of the backups is missing until a starting agent has loaded its jobs."""
-    selected = {condition.key: condition for condition in unknown_backup_conditions(document(), ["main"])}
-    notified = ("check.changed/main-backup", "check.changed/web", "group.no_writes/main")
-    assert [(condition.key, condition.is_failing) for condition in withdrawn_conditions(notified, selected)] == [
-        ("check.changed/web", False)
-    ]
+def test_only_what_is_no_longer_configured_is_withdrawn() -> None:
+    """A starting agent has no status of its groups and backups yet."""
+    group = {"engine": "postgres", "members": {"a": {"data_dir": "/pg"}}, "postgres": {"socket_dir": "/run"}, "backups": {"pgbackrest": {}}}
+    configuration = parse(json.dumps({"nodes": {"a": {}}, "coordination": {"local": {"path": "/db"}}, "groups": {"main": group}}), "", {})
+    selected = {condition.key: condition for condition in configured_conditions(configuration)}
+    removed = ["check.changed/removed", "group.no_writes/removed", "gate.changed/removed", "traffic.outage/removed"]
+    notified = ("check.changed/main-backup", "group.no_writes/main", *removed)
+    assert {condition.key: condition.is_failing for condition in withdrawn_conditions(notified, selected)} == dict.fromkeys(removed, False)

@@ -18,7 +18,8 @@ from agent.notifications import dispatcher
 from agent.notifications.conditions import AlertCondition
 from agent.notifications.dedup import EVENT_BATCH_DELAY_S, KEY_PREFIX, VersionedLog, parse_logs
 from agent.notifications.dispatcher import TAKEOVER_AFTER_S, ChannelDispatcher
-from agent.notifications.notices import Message
+from agent.notifications.incidents import incidents_of
+from agent.notifications.notices import Message, Notice
 from agent.notifications.outbox import Outbox
 from agent.reporting.events import Event, EventLog
 from agent.reporting.status import Level
@@ -38,6 +39,7 @@ class FakeOutbox:
 
     is_taken_over: Callable[[str], bool]
     on_settled: Callable[[frozenset[str]], None]
+    on_delivered: Callable[[tuple[Notice, ...]], None]
     messages: list[Message] = field(default_factory=list)
     delivers: bool = True
 
@@ -45,6 +47,7 @@ class FakeOutbox:
         self.messages.append(message)
         if self.delivers:
             self.on_settled(frozenset({message.identity}))
+            self.on_delivered(message.all_notices)
 
 
 @dataclass
@@ -103,14 +106,12 @@ async def pair(tmp_path: Path, request: pytest.FixtureRequest) -> AsyncIterator[
         coordinator = FaultyCoordinator(store)
         outboxes = cast("list[FakeOutbox]", [])
 
-        def make_outbox(
-            is_taken_over: Callable[[str], bool], settled: Callable[[frozenset[str]], None], outboxes: list[FakeOutbox] = outboxes
-        ) -> Outbox:
-            outboxes.append(FakeOutbox(is_taken_over, settled))
+        def make_outbox(*callbacks, outboxes: list[FakeOutbox] = outboxes) -> Outbox:
+            outboxes.append(FakeOutbox(*callbacks))
             return cast("Outbox", outboxes[0])
 
         nodes.append(
-            Node(ChannelDispatcher("ops", name, channel, "", clock, coordinator, make_outbox, read_outages), outboxes[0], coordinator)
+            Node(ChannelDispatcher("ops", name, channel, "", clock, coordinator, make_outbox, read_outages, name), outboxes[0], coordinator)
         )
     yield NodePair(clock, (nodes[0], nodes[1]), recorded)
     await store.close()
@@ -313,3 +314,31 @@ async def test_leader_change_is_notified_once_by_another_node_if_its_own_agent_e
         await pair.poll(UP, after_s)
         counts.append(len(other.outbox.messages))
     assert counts == [0, 0, 0, 1, 1, 1]
+
+
+async def test_page_that_is_taken_over_after_its_resolution_is_resolved_again(pair: NodePair) -> None:
+    """The receiver would otherwise keep the incident open. Both nodes name it alike, although their configurations differ."""
+    dead, survivor = pair.nodes
+    dead.outbox.delivers = False
+    for after_s in (0, 11):
+        pair.clock.shift_s += after_s
+        await dead.dispatcher.poll((DOWN,), ALL_NODES, is_disconnected=False)
+    for after_s in (0, 11, TAKEOVER_AFTER_S, 1, 1, 11):
+        pair.clock.shift_s += after_s
+        await survivor.read_sent_log()
+        await survivor.dispatcher.poll((UP,), frozenset({"pg2"}), is_disconnected=False)
+    assert survivor.sent_stages == ["over", "began", "over"]
+    assert {incident.keys for node in pair.nodes for message in node.outbox.messages for incident in incidents_of(message)} == {
+        incidents_of(dead.outbox.messages[0])[0].keys
+    }
+
+
+async def test_check_that_escalates_opens_a_second_incident_and_its_resolution_closes_both(pair: NodePair) -> None:
+    degraded = replace(DOWN, event=ConditionKind.CHECK, subject="web", level=Level.FAIR, is_down=False)
+    unhealthy = replace(degraded, level=Level.BAD, is_down=True)
+    for condition in (degraded, unhealthy, replace(degraded, is_failing=False)):
+        await pair.poll(condition, 0)
+        await pair.poll(condition, 61)
+    warning, page, resolution = (incidents_of(message)[0] for node in pair.nodes for message in node.outbox.messages)
+    assert warning.keys != page.keys
+    assert (resolution.is_over, resolution.keys) == (True, (*warning.keys, *page.keys))

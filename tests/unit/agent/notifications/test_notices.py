@@ -55,10 +55,20 @@ def test_queued_messages_are_merged_and_keep_the_latest_notice_per_subject() -> 
     )
 
 
-def test_notices_beyond_the_limit_are_only_counted() -> None:
-    message = build_message("m1", "pg2", WALL_S, "", [replace(WEB, subject=f"web{number}") for number in range(50)])
-    assert (len(message.notices), message.more) == (MAX_NOTICES, 30)
-    assert text_of(message, WALL_S).endswith("\nand 30 more")
+def test_notices_beyond_the_limit_are_only_named() -> None:
+    message = build_message("m1", "pg2", WALL_S, "", [RESOLVED, *(replace(WEB, subject=f"web{number}") for number in range(22))])
+    assert (len(message.notices), message.more) == (MAX_NOTICES, 3)
+    assert text_of(message, WALL_S).endswith("\nand 3 more: web20, web21, main (resolved)")
+    assert webhook_body(message, WALL_S)["omitted"][-1] == {"event": "group.no_writes", "subject": "main", "stage": "over", "level": "good"}
+
+
+@pytest.mark.parametrize("count", [1, 2, 20, 1000])
+@pytest.mark.parametrize("why", ["x" * 400, "&" * 400], ids=["plain", "escaped"])
+def test_text_of_a_webhook_fits_every_chat_and_begins_with_the_outage(count, why) -> None:
+    checks = [replace(WEB, subject=f"web{number}", level=Level.BAD, why=why) for number in range(count - 1)]
+    text = webhook_body(build_message("m1", "pg2", WALL_S, "", [*checks, replace(DOWN, why=why)]), WALL_S)["text"]
+    assert len(text) <= 2000
+    assert text.startswith("[CRITICAL] main has taken no writes")
 
 
 def test_webhook_body_has_the_documented_format() -> None:

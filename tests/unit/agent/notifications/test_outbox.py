@@ -3,6 +3,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -10,9 +11,10 @@ from pydantic import SecretStr
 
 from agent.configuration.sections.notifications import Webhook
 from agent.notifications.dedup import RateLimit
+from agent.notifications.incidents import incidents_of
 from agent.notifications.notices import Message, Notice, Stage, build_message
 from agent.notifications.outbox import MAX_AGE_S, Outbox
-from agent.notifications.transports import DeliveryResult, WebhookTransport
+from agent.notifications.transports import Address, DeliveryResult, WebhookTransport
 from agent.reporting.exposition import render
 from agent.reporting.metrics import Metrics
 from agent.reporting.status import Level
@@ -134,40 +136,34 @@ async def test_messages_over_the_rate_limit_are_merged_but_an_outage_is_still_se
         assert subjects(receiver)[-1] == ["seven", "six", "eight"]
 
 
-class TwoAddressTransport:
-    """A transport with two addresses, one of which fails on the first attempt."""
-
-    def __init__(self) -> None:
-        self.attempts: list[frozenset[str]] = []
-
-    async def send(self, message: Message, wall_s: float, done: frozenset[str] = frozenset()) -> tuple[DeliveryResult, ...]:
-        assert message.notices[0].wall_s <= wall_s
-        self.attempts.append(done)
-        results = (
-            DeliveryResult("json", is_delivered=True, sentence="", address_hash="here"),
-            DeliveryResult("json", len(self.attempts) > 1, "is away", "away"),
-        )
-        return tuple(result for result in results if result.address_hash not in done)
-
-
-async def test_retry_skips_the_addresses_that_already_have_the_message(tmp_path: Path) -> None:
+async def test_first_page_of_an_outage_is_sent_although_the_rate_limit_is_used_up(tmp_path: Path, receiver: Receiver) -> None:
     clock = ShiftedClock()
-    transport = TwoAddressTransport()
-    metrics = Metrics()
-    settled: list[frozenset[str]] = []
-    outbox = Outbox("ops", "pg1", transport, HIGH_LIMIT, clock, metrics, tmp_path, on_settled=settled.append)
-    task = asyncio.create_task(outbox.run())
-    outbox.put(message(clock, "one"))
-    await eventually_async(lambda: transport.attempts)
-    assert settled == [frozenset({"one"})], "one address has it, so no other node needs to send it"
-    outbox.put(message(clock, "two"))  # a new message triggers an immediate retry
-    await eventually_async(lambda: len(transport.attempts) > 2)
-    task.cancel()
-    await outbox.close()
-    assert transport.attempts == [frozenset(), frozenset({"here"}), frozenset()]
-    exposition = render(metrics, document()).decode()
-    for line in ('sent_total{channel="ops"} 2.0', 'failed_total{channel="ops"} 1.0', 'waiting{channel="ops"} 0.0'):
-        assert f"quorate_notifications_{line}" in exposition
+    outage = build_message("outage", "pg1", clock.wall_s(), "", (Notice("group.no_writes", "main", Stage.BEGAN, Level.BAD, "down", 0.0),))
+    async with running_outbox(tmp_path, clock, receiver, RateLimit(1, 3600.0)) as outbox:
+        outbox.put(message(clock, "one", Level.BAD))
+        await eventually_async(lambda: receiver.accepted)
+        outbox.put(outage)
+        await eventually_async(lambda: len(receiver.accepted) > 1)
+        outbox.put(replace(outage, identity="again"))
+        await eventually_async(lambda: '"is_held":true' in (tmp_path / "notices" / "ops.json").read_text())
+    assert subjects(receiver) == [["one"], ["main"]]
+
+
+@pytest.mark.parametrize("status", [400, 403, 500])
+async def test_refused_messages_delay_no_other(tmp_path: Path, receiver: Receiver, monkeypatch: pytest.MonkeyPatch, status: int) -> None:
+    """Only a new message causes an attempt here, so each one must be delivered in its first."""
+    monkeypatch.setattr("agent.notifications.outbox.FIRST_RETRY_DELAY_S", MAX_AGE_S)
+    monkeypatch.setattr("agent.notifications.outbox.MAX_RETRY_DELAY_S", MAX_AGE_S)
+    clock = ShiftedClock()
+    receiver.refuses = ("poison", status)
+    async with running_outbox(tmp_path, clock, receiver) as outbox:
+        for number in range(5):
+            outbox.put(message(clock, f"poison{number}", Level.BAD))
+            await eventually_async(lambda number=number: f"poison{number}" in str(receiver.bodies))
+            outbox.put(message(clock, f"web{number}"))
+            await eventually_async(lambda number=number: len(receiver.accepted) > number)
+        assert f"HTTP {status}" in outbox.problem
+    assert subjects(receiver) == [[f"web{number}"] for number in range(5)]
 
 
 class TwoAddresses:
@@ -177,24 +173,69 @@ class TwoAddresses:
         self.accepted = {"working": [], "broken": []}
         self.is_repaired = False
 
-    async def send(self, sent, _wall_s, delivered_to):
-        results = [
-            DeliveryResult(name, name == "working" or self.is_repaired, "", name) for name in self.accepted if name not in delivered_to
-        ]
-        for result in (result for result in results if result.is_delivered):
-            self.accepted[result.label] += [notice.subject for notice in sent.notices]
-        return tuple(results)
+    async def addresses(self):
+        return tuple(Address(name, name) for name in self.accepted)
+
+    async def send(self, messages, _wall_s):
+        accepting = [address for address in messages if address.label == "working" or self.is_repaired]
+        for address in accepting:
+            self.accepted[address.label] += [notice.subject for notice in messages[address].notices]
+        return tuple(DeliveryResult(address.label, address in accepting, "", address not in accepting) for address in messages)
 
 
 @pytest.mark.parametrize("is_repaired", [False, True])
 async def test_broken_address_delays_no_other_and_gets_its_messages_in_order(tmp_path: Path, is_repaired: bool) -> None:
     clock = ShiftedClock()
     transport = TwoAddresses()
-    outbox = Outbox("ops", "pg1", transport, HIGH_LIMIT, clock, Metrics(), tmp_path)
+    metrics = Metrics()
+    metrics.set_channels(["ops"])
+    settled = []
+    outbox = Outbox("ops", "pg1", transport, HIGH_LIMIT, clock, metrics, tmp_path, on_settled=settled.append)
     for subject in ("one", "two", "three"):
         transport.is_repaired = is_repaired and subject == "three"
         outbox.put(message(clock, subject))
         await outbox._send()
+        assert settled[-1] == {subject}, "one address has it, so no other node needs to send it"
     await outbox.close()
     assert transport.accepted == {"working": ["one", "two", "three"], "broken": ["one", "two", "three"] * is_repaired}
     assert bool(outbox.problem) is not is_repaired
+    exposition = render(metrics, document()).decode()
+    counts = {"sent_total": int(is_repaired), "failed_total": 3 - is_repaired, "waiting": 0 if is_repaired else 3}
+    for name, count in counts.items():
+        assert f'quorate_notifications_{name}{{channel="ops"}} {count}.0' in exposition
+
+
+class IncidentService:
+    """A transport to one service that keeps incidents, which records the subjects of each delivery."""
+
+    def __init__(self):
+        self.deliveries = []
+
+    async def addresses(self):
+        return (Address("pager", "pager"),)
+
+    async def send(self, messages, _wall_s):
+        incidents = incidents_of(*messages.values())
+        self.deliveries.append([incident.message.notices[0].subject for incident in incidents])
+        return (DeliveryResult("pager", is_delivered=True, sentence="", problems=tuple(incident.problem for incident in incidents)),)
+
+
+async def test_many_incidents_are_paced_and_an_outage_overtakes_them(tmp_path: Path) -> None:
+    clock = ShiftedClock()
+    service = IncidentService()
+    outbox = Outbox("ops", "pg1", service, HIGH_LIMIT, clock, Metrics(), tmp_path)
+    checks = [Notice("check.changed", f"web{number}", Stage.BEGAN, Level.BAD, "down", 0.0) for number in range(50)]
+    outbox.put(build_message("checks", "pg1", 0.0, "", checks))
+    await outbox._send()
+    outbox.put(build_message("outage", "pg1", 1.0, "", (Notice("group.no_writes", "main", Stage.BEGAN, Level.BAD, "down", 1.0),)))
+    for _ in range(3):
+        delay_s = await outbox._send()
+        clock.shift_s += delay_s + 0.01
+    assert service.deliveries == [
+        [check.subject for check in checks[:20]],
+        ["main"],
+        *([check.subject for check in checks[at : at + 20]] for at in (20, 40)),
+    ]
+    assert clock.shift_s > 20
+    assert not outbox._queue
+    await outbox.close()

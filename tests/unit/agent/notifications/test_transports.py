@@ -14,7 +14,7 @@ from pydantic import SecretStr
 from agent.configuration.sections.notifications import Channel, Webhook
 from agent.notifications import transports as transports_module
 from agent.notifications.notices import Message, Notice, Stage, build_message
-from agent.notifications.transports import AppriseTransport, DeliveryResult, WebhookTransport, _for_each_recipient
+from agent.notifications.transports import AppriseTransport, DeliveryResult, WebhookTransport, _for_each_recipient, send_to_all
 from agent.reporting.status import Level
 from tests.polling import eventually_async
 from tests.servers.misbehaving import answering, hung, refused
@@ -31,7 +31,7 @@ def webhook(url: str, **files: Path) -> WebhookTransport:
 
 async def deliver(transport: WebhookTransport | AppriseTransport, message: Message = MESSAGE) -> DeliveryResult:
     """Send the message to the transport's only address, and return the result. Assert that the result does not reveal the secret."""
-    (result,) = await transport.send(message, WALL_S)
+    (result,) = await send_to_all(transport, message, WALL_S)
     assert "hunter2" not in repr(result)
     return result
 
@@ -40,9 +40,7 @@ async def test_webhook_receives_json_at_its_node_url_with_headers_from_a_file(tm
     (tmp_path / "headers").write_text("\ufeffAuthorization: Bearer hunter2\r\n", encoding="utf-8")
     async with receiving() as receiver:
         result = await deliver(webhook(f"{receiver.url}/{{node}}", headers_file=tmp_path / "headers"))
-        assert result == DeliveryResult(
-            f"webhook at 127.0.0.1:{receiver.port}", is_delivered=True, sentence="HTTP 200: ok", address_hash="webhook"
-        )
+        assert result == DeliveryResult(f"webhook at 127.0.0.1:{receiver.port}", is_delivered=True, sentence="HTTP 200: ok")
         assert receiver.accepted[0]["text"] == "[CRITICAL] main takes &lt;no&gt; writes: pg1 is down"
         assert {"Authorization": "Bearer hunter2", "Content-Type": "application/json"}.items() <= receiver.request_headers[0].items()
         assert receiver.paths == ["/hooks/hunter2/pg2"]
@@ -64,10 +62,11 @@ async def test_webhook_url_can_be_read_from_a_file(tmp_path: Path) -> None:
     [
         (500, "no_service", "HTTP 500: no_service"),
         (404, "nothing at /hooks/hunter2", "HTTP 404: nothing at /hooks/********"),
+        (200, '{"ok":false,"error":"channel_not_found"}', 'HTTP 200: {"ok":false,"error":"channel_not_found"}'),
         (302, "", "HTTP 302, a redirect. Configure the URL that it redirects to"),
         (500, "x" * (2 << 20), f"HTTP 500: {'x' * 199}…"),
     ],
-    ids=["500", "quotes the address", "redirect", "huge"],
+    ids=["500", "quotes the address", "error in the body", "redirect", "huge"],
 )
 async def test_rejected_delivery_reports_the_http_status_and_follows_no_redirect(status: int, text: str, sentence: str) -> None:
     async with receiving() as receiver, receiving() as redirect_target:
@@ -128,7 +127,7 @@ async def test_delivery_is_reported_separately_for_each_url_in_the_file(tmp_path
                 f"json://hunter2:hunter2@127.0.0.1:{port}/",
                 "nonsense://hunter2",
             )
-            results = await apprise_transport(tmp_path, "\ufeff" + "\r\n".join(lines)).send(MESSAGE, WALL_S)
+            results = await send_to_all(apprise_transport(tmp_path, "\ufeff" + "\r\n".join(lines)), MESSAGE, WALL_S)
         assert [(result.label, result.is_delivered, result.sentence) for result in results] == [
             ("json (line 2)", True, "accepted"),
             ("json (line 4)", False, "HTTP 500"),
@@ -138,8 +137,7 @@ async def test_delivery_is_reported_separately_for_each_url_in_the_file(tmp_path
         assert "hunter2" not in repr(results)
         assert (receiver.accepted[0]["title"], receiver.accepted[0]["type"]) == ("[CRITICAL] main takes <no> writes", "failure")
         assert receiver.accepted[0]["message"] == "[CRITICAL] main takes <no> writes: pg1 is down"
-        again = await AppriseTransport(tmp_path / "ops.urls").send(MESSAGE, WALL_S, frozenset({results[0].address_hash}))
-        assert [result.label for result in again] == [result.label for result in results[1:]]
+        assert [result.is_unavailable for result in results] == [False, False, True, False]
 
 
 @pytest.mark.parametrize(

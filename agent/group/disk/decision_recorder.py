@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import agent
-from agent.decision.command import RenewLease
 from agent.decision.decide import Decision
 from agent.decision.memory import Memory
+from agent.decision.situation import Situation
 from agent.decision.view import View
 from agent.group.disk.decision_record import DecisionRecord, RecordRing, rule_names
 from agent.toolkit.clock import Clock
-from agent.toolkit.instant import Instant
+from agent.toolkit.instant import Instant, observer_elapsed_s
+
+ROUTINE_WITHIN_S = 3600.0
+"""A command that returns within this time is routine, like a renewal, the probe of a VIP or a retry."""
 
 
 class Recorder:
@@ -19,18 +22,25 @@ class Recorder:
         self._ring = ring
         self._clock = clock
         self._memory = Memory()
-        self._signature: tuple[str, ...] = ()
+        self._phase: tuple[Situation, int] | None = None
+        self._issued_at: dict[str, Instant] = {}
+        """When each kind of command was last issued in this state and epoch."""
 
     def on_decision(self, view: View, decision: Decision, now: Instant) -> None:
-        """Record the decision if its state or its commands, apart from renewals, differ from those of the previous decision."""
+        """Record the decision if it is the first in its state and epoch, or has a command that is not routine in them."""
         memory = self._memory
         self._memory = decision.memory
-        commands = tuple(command for command in decision.commands if not isinstance(command, RenewLease))
-        signature = (decision.situation.value, *(command.stored_as for command in commands))
-        if signature == self._signature:
-            return
-        self._signature = signature
-        self._ring.add(build_record(memory, view, now, decision, self._clock.wall_s()))
+        phase = decision.situation, view.highest_epoch
+        is_new = phase != self._phase
+        if is_new:
+            self._phase = phase
+            self._issued_at.clear()
+        for command in decision.commands:
+            last = self._issued_at.get(command.stored_as)
+            is_new = is_new or last is None or observer_elapsed_s(last, now) >= ROUTINE_WITHIN_S
+            self._issued_at[command.stored_as] = now
+        if is_new:
+            self._ring.add(build_record(memory, view, now, decision, self._clock.wall_s()))
 
 
 def build_record(memory: Memory, view: View, now: Instant, decision: Decision, wall_s: float) -> DecisionRecord:

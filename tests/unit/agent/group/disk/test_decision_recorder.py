@@ -12,7 +12,7 @@ from agent.decision.memory import Memory
 from agent.decision.situation import Situation
 from agent.engines.rules import decide
 from agent.group.disk.decision_record import DecisionRecord, RecordRing, load_record
-from agent.group.disk.decision_recorder import Recorder
+from agent.group.disk.decision_recorder import ROUTINE_WITHIN_S, Recorder
 from tests.unit.agent.reporting.samples import NOW, ManualClock, leading_view, record
 
 
@@ -24,10 +24,10 @@ class RecorderHarness:
         self.ring = RecordRing.open(state_dir)
         self.recorder = Recorder(self.ring, ManualClock())
 
-    def decide(self, *commands: Command, situation: Situation | None = None, memory: Memory | None = None) -> Decision:
+    def decide(self, *commands: Command, situation: Situation | None = None, memory: Memory | None = None, now=NOW, view=None) -> Decision:
         decision = decide(Memory(), leading_view(), NOW)
         decision = replace(decision, commands=commands, situation=situation or decision.situation, memory=memory or decision.memory)
-        self.recorder.on_decision(leading_view(), decision, NOW)
+        self.recorder.on_decision(view or leading_view(), decision, now)
         return decision
 
     async def records(self) -> list[DecisionRecord]:
@@ -58,16 +58,19 @@ async def test_record_has_the_memory_from_before_the_decision(recording: Recorde
     assert [r.memory for r in await recording.records()] == [Memory(), new_memory]
 
 
-async def test_repeated_decisions_and_plain_renewals_are_not_recorded(recording: RecorderHarness) -> None:
-    recording.decide()
-    recording.decide()
-    recording.decide(RenewLease(3, record()))
-    assert len(await recording.records()) == 1
-    recording.decide(StartService(1))
-    recording.decide(StartService(2), RenewLease(3, record()))
-    assert len(await recording.records()) == 2
-    recording.decide()
-    assert len(await recording.records()) == 3
+async def test_command_is_recorded_again_only_after_a_long_pause_or_in_a_new_epoch(recording: RecorderHarness) -> None:
+    for step in range(4):
+        recording.decide(StartService(1), now=NOW.after(step * ROUTINE_WITHIN_S / 2))
+        recording.decide()
+    recording.decide(StartService(1), RenewLease(3, record()))
+    recording.decide(RenewLease(3, record()), now=NOW.after(2 * ROUTINE_WITHIN_S))
+    recording.decide(StartService(1), view=replace(leading_view(), highest_epoch=9))
+    assert [[command.stored_as for command in stored.commands] for stored in await recording.records()] == [
+        ["StartService"],
+        ["StartService", "RenewLease"],
+        ["RenewLease"],
+        ["StartService"],
+    ]
 
 
 async def test_new_situation_is_recorded(recording: RecorderHarness) -> None:

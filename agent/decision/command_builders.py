@@ -61,7 +61,8 @@ def bootstrap(ctx: Context) -> tuple[Command, ...]:
 
 
 def release_lease(ctx: Context) -> tuple[Command, ...]:
-    return (VacateLease(conditions.current_epoch(ctx), records.released_record(ctx, safeguards.release_cause(ctx))),)
+    cause = safeguards.with_first_failure(ctx, safeguards.release_cause(ctx))
+    return (VacateLease(conditions.current_epoch(ctx), records.released_record(ctx, cause)),)
 
 
 def renew_lease(ctx: Context) -> tuple[Command, ...]:

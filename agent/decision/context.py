@@ -135,10 +135,8 @@ class Context:
     def deadline(self) -> Instant | None:
         """Return the time until which this node may act as the leader: the lease's deadline, or the watchdog's if that is earlier."""
         lease_deadline = None if self.held_lease is None else self.held_lease.deadline
-        if (
-            self.held_lease is None or lease_deadline is None or self.is_lease_paused
-        ):  # in a pause, the watchdog's deadline does not apply either
-            return lease_deadline
+        if self.held_lease is None or lease_deadline is None or self.is_lease_paused:
+            return lease_deadline  # in a pause, the watchdog's deadline does not apply either
         armed_deadline = self.view.fences.armed_deadline
         if (
             armed_deadline is not None
@@ -693,6 +691,7 @@ class Context:
     def is_ready_successor(self, name: str) -> bool:
         """Return whether a planned change of leader to this candidate may begin now."""
         is_ready = not self.awaits_tests and name not in self.unfit and candidate.knows_the_timeline(self.view, self.engine, name)
+        is_ready = is_ready and not durability.is_silent(self.view, self.engine, name)
         return is_ready and candidate.is_ready_for_switchover(self.view, name) and fitness.switchover_loss(self.view, name) is None
 
     # -------------------------------------------------------------- following the leader

@@ -121,8 +121,23 @@ def _updated_memory(ctx: Context) -> Memory:
         last_primary_epoch=held_lease.epoch if held_lease is not None and is_writable else memory.last_primary_epoch,
         leader_lsns=recent_positions.with_sample(memory.leader_lsns, _asynchronous_primary_lsn(ctx), ctx.group.renew_s, ctx.now),
         commit_ages=required.observe(memory.commit_ages, ctx.view, ctx.engine, ctx.now),
+        first_failure=_first_failure(ctx),
     )
     return memory if updated == memory else updated
+
+
+def _first_failure(ctx: Context) -> tuple[Instant, str] | None:
+    if ctx.state is ServiceState.PRIMARY or ctx.is_led_by_other:
+        return None
+    if ctx.memory.first_failure is not None or ctx.state is not ServiceState.DOWN:
+        return ctx.memory.first_failure
+    if ctx.held_lease is None:
+        return ctx.now, safeguards.CAUSE_EXPIRED if suspension.is_abandoned(ctx) else "its service was down when its agent started"
+    if not ctx.is_fenced_since_crash or not safeguards.was_primary_in_epoch(ctx):
+        return None
+    fence = ctx.completed_fence
+    was_killed = fence is not None and fence.cause not in rules.CRASH_CAUSES
+    return ctx.now, safeguards.kill_cause(fence) if fence is not None and was_killed else safeguards.downtime_cause(ctx)
 
 
 def _asynchronous_primary_lsn(ctx: Context) -> int | None:

@@ -51,3 +51,5 @@ class Memory:
     """In `async`, the running primary's positions in the last few seconds, oldest first, each with the time at which it was first seen."""
     commit_ages: CommitAges | None = None
     """In `async`, the age of the commits of this node's current or last primary."""
+    first_failure: tuple[Instant, str] | None = None
+    """When and why this leader's primary went down. It is kept until some member is the primary or another one leads."""

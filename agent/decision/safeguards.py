@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import cast
 
 from agent.decision import stuck_shutdown, suspension
-from agent.decision.command import SealService, StopService
+from agent.decision.command import FenceService, SealService, StartService, StopService
 from agent.decision.context import Context
 from agent.decision.election.candidate import is_behind_acknowledged, knows_the_timeline
 from agent.decision.election.fitness import has_vip_link
@@ -221,8 +221,23 @@ def release_cause(ctx: Context) -> str:
         return "a quorum of voters reported the service as down"
     fence = ctx.completed_fence
     if fence is not None and fence.releases_lease and fence.epoch == ctx.held_lease.epoch:
-        return f"{CAUSE_KILLED} because {fence.cause}"
-    return step_down_cause(ctx) or promotion_failure_cause(ctx) or (_downtime_cause(ctx) if fails_over_on_crash(ctx) else "")
+        return kill_cause(fence)
+    return step_down_cause(ctx) or promotion_failure_cause(ctx) or (downtime_cause(ctx) if fails_over_on_crash(ctx) else "")
+
+
+def kill_cause(fence: FenceService) -> str:
+    return f"{CAUSE_KILLED} because {fence.cause}"
+
+
+def with_first_failure(ctx: Context, cause: str) -> str:
+    """Return the cause of a release, preceded by the failure of the primary if the leader has since tried to bring it back."""
+    if ctx.memory.first_failure is None or ctx.held_lease is None or cause in (CAUSE_SWITCHOVER, CAUSE_SHUTDOWN):
+        return cause
+    failed_at, first = ctx.memory.first_failure
+    start = ctx.view.outcomes.get(StartService.stored_as)
+    attempts = (ctx.held_lease.acquired_at, None if start is None else start.ended_at)
+    has_tried = any(moment is not None and observer_elapsed_s(failed_at, moment) > 0 for moment in attempts)
+    return f"{first}, and then {cause.removeprefix(f'{CAUSE_KILLED} because ')}" if has_tried and cause != first else cause
 
 
 def may_have_more_data_after_expiry(ctx: Context) -> bool:
@@ -235,7 +250,7 @@ def may_have_more_data_after_expiry(ctx: Context) -> bool:
     return keeps_writes and is_asynchronous and ctx.state is ServiceState.DOWN and exit_cause(ctx) == CAUSE_EXPIRED
 
 
-def _downtime_cause(ctx: Context) -> str:
+def downtime_cause(ctx: Context) -> str:
     stop = completed_stop(ctx)
     return exit_cause(ctx) if stop is None else f"its service was {'demoted' if ctx.demoted_for else 'stopped'} ({stop.cause})"
 
@@ -275,7 +290,7 @@ def inability_cause(ctx: Context) -> str:
         return ""
     fence = ctx.completed_fence
     if fence is not None and fence.releases_lease and fence.position is not None and fence.epoch == ctx.held_lease.epoch:
-        return f"{CAUSE_KILLED} because {fence.cause}"
+        return kill_cause(fence)
     return "the service does not start" if keeps_failing_to_start(ctx.view) or ctx.view.service.is_waiting_for_disk else ""
 
 

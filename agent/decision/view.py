@@ -156,7 +156,7 @@ class NamedFile:
 
 @frequent_value
 class Inventory:
-    """Server objects and settings that replication does not copy, for comparing members. Rules read only `data_format`."""
+    """Server objects and settings that replication does not copy, for comparing members. Rules read only `redis_release`."""
 
     logical_slots: tuple[str, ...] = ()
     physical_slots: tuple[str, ...] = ()
@@ -189,14 +189,21 @@ class Inventory:
     usage: tuple[tuple[str, int], ...] = ()
     """How much of each limit among the `settings` is in use. A heartbeat has it only with them."""
     server_version: tuple[int, ...] = ()
-    data_format: int = 0
-    """The version of Redis's snapshots, or 0 if unknown. A server cannot load a later one."""
+    is_valkey: bool = False
     min_replicas: int = 0
     """How many replicas a Redis would need to accept writes as the primary."""
     files: tuple[NamedFile, ...] | None = None
     """The files that are in use and could be read. None from an older agent, which looks for no time zones and dictionaries either."""
     disabled_commands: tuple[str, ...] | None = None
     """The commands that a Redis does not know by their usual names, or None if unknown."""
+
+    @property
+    def redis_release(self) -> tuple[int, ...]:
+        """The major and minor version of a Redis, which may be unable to load the snapshots of a later one.
+
+        It is empty for any other server. Valkey sends an older replica the format that it can load.
+        """
+        return () if self.redis is None or self.is_valkey else self.server_version[:2]
 
     @property
     def needs_restart(self) -> bool:

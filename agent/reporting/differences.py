@@ -271,8 +271,8 @@ def _modules(pair: Pair) -> Iterator[Difference]:
 
 def _versions(pair: Pair) -> Iterator[Difference]:
     """A newer standby is the first step of an upgrade."""
-    cannot_load = 0 < pair.standby.data_format < pair.primary.data_format
-    if cannot_load or () < pair.standby.server_version < pair.primary.server_version:
+    cannot_load = () < pair.standby.redis_release < pair.primary.redis_release
+    if () < pair.standby.server_version < pair.primary.server_version:
         wanted, present = (".".join(map(str, inventory.server_version)) for inventory in (pair.primary, pair.standby))
         sentence = f"the server's version is {wanted} on {pair.leader} and {present} on {pair.member}"
         harm = "be unable to load the data" if cannot_load else ""

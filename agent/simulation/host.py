@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Protocol
 
+from agent.decision.view import Inventory
 from agent.simulation.agent_process import AgentProcess
 from agent.simulation.clocks import HostClocks
 from agent.simulation.disk import StateDisk
@@ -65,8 +66,9 @@ class Host(Machine):
         self.is_promotion_stuck = False
         """Whether a promotion hangs without finishing or timing out."""
         self.is_out_of_reach = False
-        self.failed_preconditions: set[str] = set()
         """Whether clients and observers cannot reach the healthy service, for example because of a firewall or a wrong route."""
+        self.failed_preconditions: set[str] = set()
+        self.inventory: Inventory | None = None
         self.vip_overdue_since_s: float | None = None
         """Since when the VIP has been assigned here without a lease."""
 

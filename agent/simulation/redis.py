@@ -306,7 +306,7 @@ class SimulatedRedisAdapter(SimulatedService):
             self._record_role(ServiceState.STANDBY)
         self._record_position()
         can_hold = self._host.name not in self._cluster.plan.cannot_hold if self._host.spec.durability is Durability.SYNC else None
-        return replace(view, is_append_only=self._cluster.plan.appends, can_hold_replies=can_hold)
+        return replace(view, is_append_only=self._cluster.plan.appends, can_hold_replies=can_hold, inventory=self._host.inventory)
 
     def _record_position(self) -> None:
         """Record the position of the append-only file, if the group knows the server's replication ID."""

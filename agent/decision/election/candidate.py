@@ -516,9 +516,9 @@ def _position(member: MemberView) -> Position:
 
 
 def _with_newer_snapshots(members: Mapping[str, MemberView]) -> set[str]:
-    """Return the Redis members from which another member could not load a full synchronisation."""
-    formats = {name: member.inventory.data_format for name, member in members.items() if member.inventory and member.inventory.data_format}
-    return {name for name, data_format in formats.items() if data_format > min(formats.values())}
+    """Return the Redis members from which another member may be unable to load a full synchronisation."""
+    releases = {name: release for name, member in members.items() if member.inventory and (release := member.inventory.redis_release)}
+    return {name for name, release in releases.items() if release > min(releases.values())}
 
 
 def _sort_key(

@@ -14,6 +14,7 @@ from agent.decision.election.candidate import (
 from agent.decision.election.fitness import late_testers, switchover_loss
 from agent.decision.election.quorum import FRESH_PERIODS
 from agent.decision.operator import handover_loss
+from agent.decision.replication.durability import is_silent
 from agent.decision.resume import resume_refusal
 from agent.decision.safeguards import switchover_failure, switchover_target
 from agent.decision.view import Intent, IntentKind, ServiceState
@@ -138,13 +139,15 @@ def _awaits_heartbeats(ctx: Context) -> bool:
 
 
 def _passing_obstacle(ctx: Context, intent: Intent) -> str:
-    """Return a message if a suitable standby lacks only the timeline, the replay of its WAL or a logical slot, or else an empty string."""
+    """Return a message if a suitable standby is silent, or lacks only the timeline, the replay of its WAL or a logical slot, or else ""."""
     joins_the_sync_set = intent.node is not None and needs_only_sync_set(intent.node, ctx.forecast_ranking, ctx.view.service.replicas)
     for name, member in sorted(ctx.view.members.items()):
         if intent.node not in (None, name) or not (joins_the_sync_set or name in ctx.forecast_ranking.order):
             continue
         if name in ctx.unfit or switchover_loss(ctx.view, name) is not None:
             continue
+        if is_silent(ctx.view, ctx.engine, name):
+            return f"{name} does not respond to the primary on {ctx.view.node}. See: quorate status {ctx.group.name}"
         if not knows_the_timeline(ctx.view, ctx.engine, name):
             return f"{name} has not replicated from {ctx.view.node} since its promotion. See: quorate status {ctx.group.name}"
         if obstacle := switchover_obstacle(ctx.view.service.logical_slots, member):

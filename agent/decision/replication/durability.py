@@ -41,7 +41,9 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 
+from agent.decision.command import StopService
 from agent.decision.election.quorum import is_fresh
+from agent.decision.engine_contract import Engine
 from agent.decision.group import Durability, GroupSpec, SyncStandby
 from agent.decision.lease import LeaseRecord
 from agent.decision.view import MemberView, RefusalCause, Replica, ServiceState, ServiceView, View
@@ -364,6 +366,21 @@ def _standby_unresponsive_since(name: str, service: ServiceView, fallback: Insta
         return fallback
     times = [r.last_alive_at or fallback for r in streaming if r.last_alive_at is None or r.last_alive_at != service.polled_at]
     return min(times, key=lambda moment: moment.boot_ns, default=None)
+
+
+def is_silent(view: View, engine: Engine, name: str) -> bool:
+    """Return whether this standby does not respond to the local primary, so that it would miss the last writes in a switchover.
+
+    Its heartbeat does not show that. A standby with WAL to confirm is silent until its first reply after a suspension.
+    """
+    service = view.service
+    is_stopping = any(isinstance(flight.command, StopService) for flight in view.in_flight)  # its successor must then not change
+    if not engine.has_data or service.state is not ServiceState.PRIMARY or is_stopping:
+        return False
+    last_replies = [replica.last_alive_at for replica in service.replicas if replica.streaming and replica.name == name]
+    if not last_replies:
+        return not service.unknown_replicas  # it may be one of those, for example behind NAT
+    return not any(moment is not None and elapsed_at_last_poll_s(moment, service) < SYNC_WAIT_REPORT_DELAY_S for moment in last_replies)
 
 
 def elapsed_at_last_poll_s(since: Instant | None, service: ServiceView) -> float:

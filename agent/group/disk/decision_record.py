@@ -68,7 +68,7 @@ def load_record(path: Path) -> DecisionRecord:
             content = file.read(MAX_BYTES + 1)
         if len(content) > MAX_BYTES:
             raise CodecError(f"the file is larger than {size_text(MAX_BYTES)}")
-        return loads_strictly(DecisionRecord, content, retired_keys=("warning",))  # written up to 0.4.0, and read by no rule
+        return loads_strictly(DecisionRecord, content, retired_keys=("warning", "data_format"))  # written up to 0.4.0 and 0.6.0
     except OSError as error:
         raise UsageError(f"{path}: {error.strerror or error}") from error
     except CodecError as error:

@@ -6,7 +6,7 @@ from agent.decision.findings import LOGGED_TABLES
 from agent.decision.group import Durability
 from agent.decision.operator.order import OrderKind
 from agent.decision.preconditions import COLLATIONS
-from agent.decision.view import IntentKind
+from agent.decision.view import IntentKind, Inventory, RedisAccess
 from agent.simulation import preconditions
 from agent.simulation.directed.scenario import Scenario, Script
 from agent.simulation.directed.schedule import SPEC_WITH_WITNESS, default_plan, directed
@@ -115,6 +115,21 @@ def leader_is_lost_beside_a_differing_standby(scenario: Scenario) -> Script:
     yield from scenario.expect_other_primary(holder, "no standby was promoted")
     yield 1.0
     scenario.expect(_leads(scenario, second), PROGRESS, "a differing member was promoted although another had the same data")
+
+
+@directed("upgraded-replica", plan=default_plan(engine="redis", durability=Durability.ASYNC))
+def leader_is_lost_beside_an_upgraded_replica(scenario: Scenario) -> Script:
+    """The leader's host is lost, and the replica with the best rank runs a later Redis. The other has the same data, and is promoted."""
+    yield from scenario.wait_until_stable()
+    holder, first, second = scenario.hosts_by_role()
+    for host, version in ((holder, (8, 8, 0)), (first, (8, 10, 0)), (second, (8, 8, 1))):
+        host.inventory = Inventory(redis=RedisAccess(), server_version=version)
+    yield 2.0
+    yield from scenario.wait_until(lambda: first.database.position == second.database.position == holder.database.position)
+    holder.power_off()
+    yield from scenario.expect_other_primary(holder, "no replica was promoted")
+    yield 1.0
+    scenario.expect(_leads(scenario, second), PROGRESS, "a member was promoted whose snapshots the others may not be able to load")
 
 
 @directed("differing-standby-is-ahead", plan=ASYNC)

@@ -192,6 +192,46 @@ def pause_during_a_suspension(scenario: Scenario) -> Script:
     yield from scenario.expect_other_primary(holder, "a pause kept the group waiting for a suspended primary", within_s=12.0)
 
 
+def _switch_over_to_a_silent_standby(scenario: Scenario) -> Script:
+    yield from _suspend_leader(scenario)
+    holder, candidate, _ = scenario.hosts_by_role()
+    generation = holder.database.generation
+    scenario.submit_request(IntentKind.SWITCHOVER, candidate.name)
+    _heal_network(scenario)
+    scenario.partition(holder.name, [candidate.name])
+    yield from scenario.wait_until(lambda: holder.serves_clients)
+    yield 5.0
+    has_stayed = holder.database.generation == generation and holder.serves_clients
+    scenario.expect(has_stayed, PROGRESS, "the primary was stopped for a standby that did not respond")
+    _heal_network(scenario)
+
+
+@directed("switchover-after-a-stall", plan=default_plan(40.0))
+def switchover_after_a_stall(scenario: Scenario) -> Script:
+    """A switchover is pending when the primary continues. Its target's agent is back, but the standby receives nothing for a while."""
+    return _switch_over_to_a_silent_standby(scenario)
+
+
+@directed("asynchronous-switchover-after-a-stall", plan=default_plan(40.0, durability=Durability.ASYNC, max_lag_bytes=1000))
+def asynchronous_switchover_after_a_stall(scenario: Scenario) -> Script:
+    """In `async`, a switchover is pending when the primary continues, and its target receives nothing for a while."""
+    yield from _switch_over_to_a_silent_standby(scenario)
+    holder, _, _ = scenario.hosts_by_role()
+    yield from scenario.expect_other_primary(holder, "the switchover did not begin when the standby responded again")
+
+
+@directed("redis-is-killed-twice", plan=default_plan(40.0, engine="redis", durability=Durability.ASYNC))
+def redis_is_killed_twice(scenario: Scenario) -> Script:
+    """The leader's agent restarts in a stall. Its Redis is killed at the deadline, restarts empty, and is killed again for that."""
+    yield from scenario.wait_until_stable()
+    holder, _, _ = scenario.hosts_by_role()
+    holder.kill_agent()
+    yield from _stall_network(scenario, 8.0)
+    yield from scenario.expect_other_primary(holder, "no replica took over")
+    cause = "" if scenario.record is None else scenario.record.cause
+    scenario.expect("because the lease expired" in cause, PROGRESS, f"the failover is explained by its last cause: {cause}")
+
+
 def _cut_off_with_a_frozen_watchdog(scenario: Scenario, holder: Host) -> Script:
     scenario.isolate(holder)
     holder.watchdog.is_frozen = True

@@ -83,6 +83,12 @@ def ranks_differing_members_equally() -> Patch:
     return patch_everywhere(fitness.differs, lambda _member: False)
 
 
+@mutant("later-redis-ranks-equally", violates=PROGRESS_AFTER_HEAL, schedule="upgraded-replica")
+def ranks_a_later_redis_equally() -> Patch:
+    """An election ignores the releases of Redis."""
+    return patch_everywhere(candidate._with_newer_snapshots, lambda _members: set())
+
+
 @mutant("difference-outranks-data", violates=PROGRESS_AFTER_HEAL, schedule="differing-standby-is-ahead")
 def prefers_less_data_to_a_difference() -> Patch:
     """A member with a harmless difference is ranked after one with less data."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from agent.decision import safeguards, suspension
 from agent.decision.context import Context
 from agent.decision.election import votes
+from agent.decision.replication import durability
 from agent.group.commands import service as service_commands
 from agent.group.context import ExecutorContext
 from agent.simulation.mutants.mutant import mutant
@@ -148,3 +149,15 @@ def voters_do_not_wait_after_a_stall() -> Patch:
 def late_leader_hands_over_with_a_loss() -> Patch:
     """A leader that finds its record unchanged releases the lease to a standby with less data."""
     return patch_everywhere(safeguards.may_have_more_data_after_expiry, lambda _: False)
+
+
+@mutant("silent-standby-is-successor", violates=PROGRESS, schedule="switchover-after-a-stall")
+def silent_standby_is_successor() -> Patch:
+    """A switchover begins although its target does not respond to the primary."""
+    return patch_everywhere(durability.is_silent, lambda *_: False)
+
+
+@mutant("last-cause-is-kept", violates=PROGRESS, schedule="redis-is-killed-twice")
+def last_cause_is_kept() -> Patch:
+    """A release of the lease names only what went wrong after the primary had failed."""
+    return patch_everywhere(safeguards.with_first_failure, lambda _ctx, cause: cause)

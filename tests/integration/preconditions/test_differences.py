@@ -160,10 +160,11 @@ async def test_a_user_is_harmful_only_without_a_password_in_common() -> None:
             assert harms(primary, replica) == {"same_users": is_harmful}, (on_primary, on_replica)
 
 
-async def test_the_data_format_is_one_that_the_server_can_load() -> None:
-    with RedisServer(require_part("Redis")) as server:
+@pytest.mark.parametrize("product", ["Redis", pytest.param("Valkey", marks=pytest.mark.extended)])
+async def test_only_the_release_of_redis_limits_what_it_can_load(product) -> None:
+    with RedisServer(require_part(product)) as server:
         server.start()
-        server.do("SAVE")
         inventory = await read_inventory(Address("127.0.0.1", server.port), None)
         assert inventory is not None
-        assert 0 < inventory.data_format <= int((server.directory / "dump.rdb").read_bytes()[6:9])
+        assert len(inventory.server_version) == 3
+        assert inventory.redis_release == (inventory.server_version[:2] if product == "Redis" else ())

@@ -94,11 +94,23 @@ async def test_a_user_that_the_former_leader_lost_in_its_restart_is_still_missed
         (LARGE, SMALL, SMALL, {"b": "unfit", "c": "unfit"}),
         (memory(200, pending_restart=("maxmemory",)), SMALL, LARGE, {"b": "warning"}),
         (*(Inventory(server_version=(15, minor)) for minor in (9, 10, 8)), {"c": "last"}),
-        (Inventory(data_format=11), Inventory(data_format=10), Inventory(), {"b": "unfit"}),
+        (*(Inventory(redis=RedisAccess(), server_version=v) for v in ((8, 10, 1), (8, 8, 2), (8, 10, 0))), {"b": "unfit", "c": "last"}),
+        (*(Inventory(redis=RedisAccess(), server_version=(9, minor), is_valkey=True) for minor in (1, 0, 1)), {"b": "last"}),
         (*(Inventory(redis=RedisAccess(modules=names)) for names in (("json 2",), (), ("json 1",))), {"b": "unfit", "c": "last"}),
-        (LARGE, memory(200, server_version=(7, 0), data_format=10), LARGE, {}),
+        (LARGE, memory(200, server_version=(7, 0)), LARGE, {}),
     ],
-    ids=["raised", "limited", "lowered", "lowered too far", "rolling restart", "minor versions", "formats", "modules", "older agent"],
+    ids=[
+        "raised",
+        "limited",
+        "lowered",
+        "lowered too far",
+        "rolling restart",
+        "minor versions",
+        "Redis",
+        "Valkey",
+        "modules",
+        "older agent",
+    ],
 )
 async def test_the_direction_of_a_difference_determines_its_effect(tmp_path, a, b, c, expected) -> None:
     assert await Members(tmp_path).run("a", a=a, b=b, c=c) == expected

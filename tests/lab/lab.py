@@ -231,9 +231,8 @@ class Lab:
             group.client.start()
             for member in group.members if group.spec.vips else ():
                 member.start_vip_sampler(group.spec.vips[str(member.host.site)])
-        self._wait(
-            lambda: all(len(item.ledger()) >= MIN_INITIAL_ROWS for item in self.clients), WAIT_LIMIT_S, "the first rows are acknowledged"
-        )
+        clients = [self.client, *(group.client for group in self.other_groups if not group.spec.is_added_later)]
+        self._wait(lambda: all(len(item.ledger()) >= MIN_INITIAL_ROWS for item in clients), WAIT_LIMIT_S, "the first rows are acknowledged")
 
     @property
     def clients(self) -> list[Client]:

@@ -14,6 +14,7 @@ from tests.lab.lab import Lab
 from tests.lab.measurement import messages
 from tests.lab.measurement.downtime import Comparison, Period, client_gaps, compare, with_smart_shutdowns
 from tests.lab.measurement.measures import AcknowledgedRow
+from tests.lab.measurement.planned_work import disturbances
 from tests.lab.measurement.polling_connection import now_ns
 from tests.lab.scenario import GROUP, DowntimeDiffers
 
@@ -78,6 +79,8 @@ def check_messages(lab: Lab, start_ns: int, end_ns: int, lost_rows: int | None) 
         after_s = min((messages.AFTER_S, *map(parse_duration_s, delays)))
         yield from messages.false_outages(gaps, [notice for notice in heard if notice not in excused], after_s)
     yield from messages.unreported_loss(lost_rows, heard)
+    if lab.scenario.is_planned_work:
+        yield from disturbances(lab.notifications())
 
 
 def _ledger_until(lab: Lab, end_ns: int) -> list[AcknowledgedRow]:

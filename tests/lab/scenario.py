@@ -44,6 +44,8 @@ TAIL_S = 10.0
 UNTIMED_TTL_S = 5.0
 """quorate's default TTL. On a busy machine an agent sometimes stalls for two seconds, and a shorter lease would correctly expire."""
 
+PLANNED_STEPS = (None, Fault.CONFIG_CHANGE, Fault.QUORATE_DOWN, Fault.QUORATE_UP, Fault.HEAL)
+
 
 class InvalidScenario(Exception):
     """The scenario file is invalid. `problems` has one line for each mistake."""
@@ -75,6 +77,8 @@ class OtherGroup(StrictModel):
     settings: dict[str, str | int] = Field(default_factory=dict)
     vips: dict[Name, str] = Field(default_factory=dict)
     """The VIP of each site. The client tries each in turn."""
+    is_added_later: bool = False
+    """Whether the scenario begins without it. A `before` script takes it out of quorate.yaml, and a step puts it back."""
 
 
 class CoordinatorSpec(StrictModel):
@@ -213,6 +217,14 @@ class Scenario(StrictModel):
     until: End | None = None
     expect: Expect = Expect()
     downtime_differs: DowntimeDiffers = DowntimeDiffers()
+    may_page: str = ""
+    """Why a scenario that injects no fault may page: its scripts break something, or the manual says that it needs an outage."""
+    planned: bool = False
+    """Whether it must page nobody although it injects a fault."""
+
+    @property
+    def is_planned_work(self) -> bool:
+        return not self.may_page and (self.planned or all(step.fault in PLANNED_STEPS for step in self.steps))
 
     @property
     def members(self) -> tuple[str, ...]:

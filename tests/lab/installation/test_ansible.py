@@ -23,6 +23,7 @@ from tests.lab.installation.debian.hosts import DebianHosts, debian_hosts
 from tests.lab.installation.debian.load import write_load
 from tests.lab.installation.debian.manual import manual_script
 from tests.lab.installation.debian.package import build_package
+from tests.lab.installation.debian.pager import CHANNELS
 from tests.lab.network import ROOT
 from tests.plugins.left_out import left_out, require_part
 from tests.polling import eventually
@@ -113,7 +114,7 @@ def prepare(hosts: DebianHosts, directory: Path, package: Path, released_package
     hosts.run_on("pg1", "pg_ctlcluster 15 main restart && dpkg -i /tmp/quorate.deb")
     nodes = "--member pg2=192.0.2.12 --witness edge1=192.0.2.13"
     hosts.run_on("pg1", f"quorate init --yes --apply {nodes} --vip 192.0.2.100/24 --consul-config /etc/quorate/consul.hcl")
-    hosts.run_on("pg1", "dpkg -i /tmp/new.deb")
+    hosts.run_on("pg1", f"dpkg -i /tmp/new.deb; echo '{CHANNELS}' >> /etc/quorate/quorate.yaml")  # the role would remove it later
     hosts.shell("ssh pg1 tar -C /etc -c postgresql/15/main/pg_hba.conf | ssh pg2 tar -C /etc -x")
     for name in THREE_HOSTS:
         hosts.shell(
@@ -223,7 +224,8 @@ def test_the_role_creates_a_group_and_touches_nothing_that_is_in_use(coordinator
         hosts.sql("pg2", "DROP TABLE precious")
         hosts.run_on("edge1", release)
 
-        run = run_playbook(program, hosts, tmp_path)
+        hosts.run_on("pg1", f"echo '{CHANNELS}' > /tmp/answers.yaml")
+        run = run_playbook(program, hosts, tmp_path, "-e", '{"quorate_init_options": ["--answers", "/tmp/answers.yaml"]}')
         assert run.exit_code == 0, run.output[-5000:]
         eventually(lambda: [findings(hosts, name) for name in THREE_HOSTS] == [[]] * 3)
         if coordinator == "consul":
@@ -233,8 +235,9 @@ def test_the_role_creates_a_group_and_touches_nothing_that_is_in_use(coordinator
         assert_admits_no_stranger(hosts, coordinator)
         assert_deleted_secret_leaves_the_hosts(program, hosts, tmp_path)
         hosts.sql("pg1", "CREATE TABLE invoices AS SELECT 7")
-        hosts.hosts["pg1"].crash()
-        hosts.retry_on("edge1", "quorate status | grep 'primary: pg2'")
+        with hosts.pager.outage("the primary's host dies"):
+            hosts.hosts["pg1"].crash()
+            hosts.retry_on("edge1", "quorate status | grep 'primary: pg2'")
         assert hosts.sql("pg2", "TABLE invoices") == "7"
 
 

@@ -100,7 +100,7 @@ def test_an_open_coordinator_is_closed_without_downtime(coordinator: str, packag
             hosts.run_on("pg1", "! grep -r http: /etc/quorate/quorate.yaml /etc/default/etcd")
             if coordinator == "etcd":
                 assert "http:" not in hosts.run_on("pg1", f"{RUN} etcdctl member list")
-            with load.during("loss of the primary"):
+            with hosts.pager.outage("the primary's host dies"), load.during("loss of the primary"):
                 hosts.hosts["pg2"].crash()
                 hosts.retry_on("edge1", "quorate status | grep 'primary: pg1'")
             load.assert_no_row_is_lost()

@@ -36,8 +36,9 @@ def test_three_hosts_are_installed_with_etcd_and_a_least_privileged_user(package
         findings = json.loads(hosts.run_on("pg1", "quorate doctor --output json 2> /dev/null || true"))["findings"]
         assert [finding["name"] for finding in findings if finding["name"].startswith("etcd")] == []
         hosts.sql("pg2", "CREATE TABLE orders AS SELECT 42")
-        hosts.hosts["pg2"].crash()
-        hosts.retry_on("edge1", "quorate status | grep 'primary: pg1'")
+        with hosts.pager.outage("the primary's host dies"):
+            hosts.hosts["pg2"].crash()
+            hosts.retry_on("edge1", "quorate status | grep 'primary: pg1'")
         assert hosts.sql("pg1", "TABLE orders") == "42"
 
 
@@ -111,8 +112,9 @@ def test_three_nodes_on_one_host_form_a_group_that_survives_a_reboot(debian_tree
         hosts.run_on("db", "dpkg -i /tmp/quorate.deb")
         assert "(primary: pg1" in hosts.run_on("db", manual_script("One host"))
         hosts.sql("db", "CREATE TABLE orders AS SELECT 42", port=5433)
-        hosts.reboot("db")
-        hosts.retry_on("db", HEALTHY)
+        with hosts.pager.outage("a group on one host does not survive its reboot"):
+            hosts.reboot("db")
+            hosts.retry_on("db", HEALTHY)
         assert [hosts.sql("db", "TABLE orders", port) for port in (5433, 5434)] == ["42", "42"]
         assert "not properly shut down" not in hosts.run_on("db", "cat /var/lib/postgresql/*/pg1.quorate.log")
         assert_invalid_configuration_fails_the_unit(hosts)
@@ -158,7 +160,8 @@ def test_a_single_redis_keeps_its_keys_over_a_reboot(debian_tree: Path, package:
         )
         hosts.retry_on("redis1", "redis-cli set 0 0 | grep OK")
         hosts.run_on("redis1", "seq 1000 | sed 's/.*/SET & &/' | redis-cli > /dev/null")
-        hosts.reboot("redis1")
-        hosts.retry_on("redis1", "redis-cli set 0 0 | grep OK")
+        with hosts.pager.outage("a group on one host does not survive its reboot"):
+            hosts.reboot("redis1")
+            hosts.retry_on("redis1", "redis-cli set 0 0 | grep OK")
         assert hosts.run_on("redis1", "redis-cli dbsize") == "1001"
         hosts.run_on("redis1", f"install -m 644 {examples}/logrotate /etc/logrotate.d/quorate-redis; systemctl start logrotate")

@@ -16,7 +16,6 @@ from tests.lab.installation.debian.group import HEALTHY, RUN, THREE_HOSTS, findi
 from tests.lab.installation.debian.hosts import DebianHosts
 from tests.lab.installation.debian.load import WriteLoad, redis_load, write_load
 from tests.lab.installation.debian.manual import manual_script
-from tests.lab.installation.debian.pager import Pager
 from tests.lab.network import ROOT
 from tests.plugins.left_out import require_part
 from tests.polling import eventually
@@ -61,13 +60,12 @@ def new_host_script(heading: str, coordinator: str) -> str:
 @pytest.mark.parametrize("coordinator", ["consul", "etcd"])
 def test_members_and_secrets_change_without_a_page(coordinator: str, package: Path, tmp_path: Path) -> None:
     with three_hosts(package, require_part("Debian 12"), coordinator) as hosts, write_load(hosts, tmp_path) as load:
-        pager = Pager(hosts, tmp_path)
-        pager.subscribe()
+        earlier = len(hosts.pager.notifications())
         old_password = hosts.run_on("pg1", "cat /etc/quorate/monitor.password")
         load.run_procedure("Rotate the Postgres passwords")
         login = f"ssh pg1 PGPASSWORD={old_password} psql -h 192.0.2.12 -U quorate postgres -l"
         assert hosts.try_shell(login).returncode == 2
-        assert [notice for notice in pager.notices() if notice["stage"] == "began"] == []
+        assert [sent.text for sent in hosts.pager.notifications()[earlier:] if any(notice.endswith("began") for notice in sent.notices)] == []
 
         hosts.add("pg3", 14)
         if coordinator == "etcd":
@@ -76,7 +74,6 @@ def test_members_and_secrets_change_without_a_page(coordinator: str, package: Pa
         with load.procedure("Add a member"):
             hosts.shell(new_host_script("Add a member", coordinator), package.parent)
         assert {"pg3-pg-main-alive", "pg3-pg-main-deep", "pg3-pg-main-disk"} <= {check.name for check in status(hosts, "pg3").checks}
-        assert pager.pages() == []
 
         with load.procedure("Remove a member"):
             hosts.shell(manual_script("Remove a member", PAGE))
@@ -91,12 +88,11 @@ def test_members_and_secrets_change_without_a_page(coordinator: str, package: Pa
             hosts.shell(manual_script("Change a host's address", PAGE).replace("pg2", "pg3"))
         assert server_addresses(hosts, coordinator) == ["192.0.2.13", "192.0.2.14", "192.0.2.21"]
 
-        assert pager.pages() == []
         lose_primary(load, "pg3", "pg1")
 
 
 def lose_primary(load: WriteLoad, primary: str, successor: str) -> None:
-    with load.during(f"loss of {primary}"):
+    with load.hosts.pager.outage("the primary's host dies"), load.during(f"loss of {primary}"):
         load.hosts.hosts[primary].crash()
         load.hosts.retry_on("edge1", f"quorate status | grep 'primary: {successor}'")
     load.assert_no_row_is_lost()

@@ -71,8 +71,9 @@ def test_vip_follows_the_redis_master(hosts: DebianHosts, heading: str, page: st
     assert "unhealthy" not in hosts.shell("ssh redis3 quorate status")
     if heading == "Redis":  # the agent runs as the user redis
         hosts.retry_on("redis3", "quorate status | grep 'sync replica' && grep '^appendonly yes' /etc/redis/redis.conf")
-    hosts.hosts["redis1"].crash()
-    hosts.retry_on("redis3", f"{REDIS} set more 1 | grep OK")
+    with hosts.pager.outage("the primary's host dies"):
+        hosts.hosts["redis1"].crash()
+        hosts.retry_on("redis3", f"{REDIS} set more 1 | grep OK")
     assert hosts.shell(f"ssh redis3 {REDIS} mget before orders").split() == ["kept", "42"]
 
 
@@ -104,7 +105,7 @@ def test_scripts_for_proxies_and_removal_work(hosts: DebianHosts) -> None:
     hosts.shell("ssh pg1 tar -C /etc -c quorate postgresql/15/main/pg_hba.conf | ssh pg2 tar -C /etc -x")
     hosts.shell("ssh pg1 tar -C /etc -c quorate | ssh edge1 tar -C /etc -x")
     hosts.shell(manual_script("Example proxies", "proxies.md"))
-    for name in hosts.hosts:
+    for name in hosts.running():
         hosts.shell(f"ssh {name} 'cp /etc/quorate/consul.hcl /etc/consul.d; systemctl enable --now --no-block consul'")
         hosts.shell(f"ssh {name} systemctl enable --now quorate-watchdog quorate-agent")
     for leader in ("pg1", "pg2"):

@@ -33,7 +33,7 @@ ExecStart=sh -c "until test -e /run/disk; do sleep 0.1; done"
 
 def cut_power(load: WriteLoad, description: str, withhold: Callable[[str], object], supply: Callable[[str], object]) -> None:
     hosts = load.hosts
-    with load.during(f"power cut, {description} {LATE_S} s late"):
+    with hosts.pager.outage("a power cut"), load.during(f"power cut, {description} {LATE_S} s late"):
         for name in THREE_HOSTS:
             hosts.hosts[name].crash()
         for name in THREE_HOSTS:

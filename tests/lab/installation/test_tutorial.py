@@ -10,7 +10,7 @@ import pytest
 
 from tests.lab.installation.debian.group import THREE_HOSTS, install_etcd, status
 from tests.lab.installation.debian.hosts import DebianHosts, debian_hosts
-from tests.lab.installation.debian.pager import URL, Pager
+from tests.lab.installation.debian.pager import URL
 from tests.lab.network import ROOT
 from tests.plugins.left_out import require_part
 from tests.polling import eventually
@@ -37,19 +37,20 @@ def follow(hosts: DebianHosts, heading: str, coordinator: str = "etcd") -> None:
 
 
 @pytest.mark.parametrize("coordinator", [pytest.param("etcd", marks=pytest.mark.smoke), "consul"])
-def test_a_monitored_host_becomes_a_group_that_keeps_its_rows_and_its_channel(coordinator: str, package: Path, tmp_path: Path) -> None:
+def test_a_monitored_host_becomes_a_group_that_keeps_its_rows_and_its_channel(coordinator: str, package: Path) -> None:
     def notified() -> set[tuple[str, str]]:
-        return {(notice["event"], notice["subject"]) for notice in pager.notices()}
+        return {(notice.split()[0], subject) for sent in hosts.pager.notifications() for notice, subject in zip(sent.notices, sent.subjects, strict=True)}
 
     with debian_hosts({"pg1": 11, "pg2": 12, "edge1": 13}, require_part("Debian 12")) as hosts:
-        pager = Pager(hosts, tmp_path)
         hosts.run_on("edge1", "apt-get -y -q purge 'postgresql*' && userdel postgres")
         for name in ("pg1", "pg2", "edge1"):
             hosts.shell(f"scp {package} {name}:/tmp/quorate.deb")
         hosts.sql("pg1", "CREATE TABLE orders AS SELECT 42")
-        for heading in ("Monitor one host", "Get paged", "See a failure"):
+        for heading in ("Monitor one host", "Get paged"):
             follow(hosts, heading)
-        eventually(lambda: ("check.changed", "db") in notified(), 60, "the failure has paged")
+        with hosts.pager.outage("the tutorial stops Postgres to show a page"):
+            follow(hosts, "See a failure")
+            eventually(lambda: ("check.changed", "db") in notified(), 60, "the failure has paged")
         for name in THREE_HOSTS if coordinator == "etcd" else ():
             install_etcd(hosts, name)
         for heading in ("Prepare the hosts", "Admit the application", "Create the group", "Fail over"):

@@ -23,6 +23,7 @@ from tests.lab.installation.debian.load import WriteLoad, write_load
 from tests.lab.installation.debian.manual import manual_script
 from tests.lab.measurement.polling_connection import now_ns
 from tests.plugins.left_out import left_out, require_part
+MAJOR_UPGRADE = "the manual says that a major upgrade needs an outage"
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(1800), pytest.mark.usefixtures("namespaces")]
 
@@ -175,7 +176,7 @@ def group_with_backups_and_pgbouncer(tree: Path, package: Path, directory: Path)
 @contextmanager
 def without_errors(load: WriteLoad, description: str) -> Iterator[None]:
     """Verify a procedure whose downtime has no limit. The client numbers its attempts, so a failed one leaves a gap."""
-    with load.procedure(description, max_pause_s=None):
+    with load.hosts.pager.outage(MAJOR_UPGRADE), load.procedure(description, max_pause_s=None):
         first = len(load.acknowledged()) - 1
         yield
     numbers = [row.row_id for row in load.acknowledged()[first:]]
@@ -277,7 +278,7 @@ def upgrade(load: WriteLoad) -> tuple[int, int]:
 
 def assert_going_back_loses_only_the_writes_of_the_new_version(load: WriteLoad, began_ns: int, ended_ns: int) -> None:
     hosts = load.hosts
-    with load.during("the way back"):
+    with hosts.pager.outage(MAJOR_UPGRADE), load.during("the way back"):
         hosts.shell(manual_script(GO_BACK, PAGE))
         load.wait_until_ready()
     assert_version(hosts, 15)

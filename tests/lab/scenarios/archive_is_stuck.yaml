@@ -9,3 +9,4 @@ steps:
   - {at: 3s, command: switchover main --reason x --yes}
 until: takeover
 expect: {outage_s_max: 3, acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 1, all_streaming: true}
+may_page: A script makes archiving hang.

@@ -33,3 +33,4 @@ steps:
       prints False status "readiness['is_ready']"
 until: whole
 expect: {acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 1, all_streaming: true}
+may_page: A script locks the application out.

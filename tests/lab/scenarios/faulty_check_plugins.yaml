@@ -34,3 +34,4 @@ steps:
       END
 until: 45s
 expect: {outage_s_max: 0.5, acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 0, all_streaming: true}
+may_page: The checks fail on purpose.

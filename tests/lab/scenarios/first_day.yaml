@@ -101,3 +101,4 @@ steps:
   - {after: whole, host: h3, shell: "! grep removed $LAB/archive.log; ls $LAB/archive | tail -1"}
 until: whole
 expect: {acknowledged_lost_max: 0, writable_overlap_s_max: 0, all_streaming: true}
+planned: true

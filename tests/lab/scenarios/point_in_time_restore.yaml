@@ -51,3 +51,4 @@ steps:
   - {after: whole, host: [h1, h2, h3], shell: "prints '101|' sql \"SELECT count(*), to_regclass('later') FROM orders\""}
 until: whole
 expect: {writable_overlap_s_max: 0, leader_changes: 1, all_streaming: true}
+may_page: A point-in-time restore stops the group, as docs/restore.md says.

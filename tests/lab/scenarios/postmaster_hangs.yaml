@@ -12,3 +12,4 @@ steps:
       eventually test ! -e "/proc/$postmaster"
 until: whole
 expect: {acknowledged_lost_max: 0, writable_overlap_s_max: 0, all_streaming: true, leader_changes: 0}
+may_page: A script freezes the standby's postmaster.

@@ -26,3 +26,4 @@ steps:
       eventually grep quorate.diverged-1 $LAB/h1/agent.log
 until: whole
 expect: {writable_overlap_s_max: 0, leader_changes: 1, all_streaming: true}
+may_page: A script stalls replication.

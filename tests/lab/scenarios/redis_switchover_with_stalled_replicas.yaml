@@ -18,3 +18,4 @@ steps:
   - {after: whole, host: h1, shell: "eventually replicas_have_all; quorate switchover main --yes"}
 until: whole
 expect: {acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 1, all_streaming: true}
+may_page: A script stalls replication.

@@ -22,3 +22,4 @@ steps:
       if grep RESOLVED $LAB/notifications.log; then false; fi
 until: whole
 expect: {acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 0}
+may_page: A script breaks archiving and the standby.

@@ -11,3 +11,4 @@ steps:
       refused quorate switchover main --yes
 until: whole
 expect: {acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 0, all_streaming: true}
+may_page: A script freezes the WAL senders.

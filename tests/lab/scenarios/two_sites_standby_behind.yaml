@@ -44,3 +44,4 @@ steps:
   - {wait: 0s, host: w1, shell: "eventually quorate drill main rehearsal; eventually quorate status main --check"}
 until: whole
 expect: {leader_changes: 0, outage_s_max: 2, acknowledged_lost_max: 0, writable_overlap_s_max: 0, all_streaming: true}
+may_page: A script slows the link between the sites.

@@ -34,3 +34,4 @@ steps:
   - {after: whole, host: [h1, h2, h3], shell: "prints 100 sql 'SELECT count(*) FROM orders'; quorate backup list main"}
 until: whole
 expect: {writable_overlap_s_max: 0, leader_changes: 0, all_streaming: true, phases: {upgrade: {outage_s_max: 1}}}
+may_page: A point-in-time restore stops the group, as docs/restore.md says.

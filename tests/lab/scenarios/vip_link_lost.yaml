@@ -18,3 +18,4 @@ steps:
   - {wait: 0s, host: h1, shell: "ip link set switch up; eventually quorate status --check"}
 until: whole
 expect: {acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 1, all_streaming: true}
+may_page: A script takes the VIP's link down.

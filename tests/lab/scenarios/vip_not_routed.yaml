@@ -24,3 +24,4 @@ steps:
   - {wait: 45s, host: h1, shell: "if grep 'reaches h2 at its own address' $LAB/*/agent.log; then exit 1; fi; eventually quorate status --check"}
 until: whole
 expect: {acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 1, all_streaming: true}
+may_page: A script drops the VIP's packets.

@@ -119,7 +119,8 @@ def running_stack(say: Callable[[str], None]) -> Iterator[Stack]:
             for stage, nodes in (("servers", NODES), ("primary", ["node1"]), ("start", NODES)):
                 list(pool.map(hosts.run_on, nodes, [f"sh /mnt/install.sh {stage}"] * len(nodes)))
             stack.outside.start_monitoring(stack.tokens["alerts"])
-            yield stack
+            with hosts.pager.outage("the tour causes failures, and verifies their messages itself"):
+                yield stack
 
 
 def _share_files(stack: Stack, outside_files: dict[str, str]) -> None:

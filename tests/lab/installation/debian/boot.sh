@@ -25,6 +25,11 @@ if [ ! -e etc/lab-host ]; then
     mkdir etc/consul.d opt/consul
     echo 'data_dir = "/opt/consul"' > etc/consul.d/consul.hcl
     echo CHECKPOINT_DISABLE=1 > etc/consul.d/consul.env  # the package's is empty; this keeps Consul from looking for updates
+    cp "$SUBSCRIBE" etc/subscribe.sh
+    for directory in usr/lib/systemd/system/quorate-agent.service.d usr/lib/systemd/system/quorate-agent@.service.d; do
+        mkdir $directory
+        printf '[Service]\nExecStartPre=+sh /etc/subscribe.sh %s\n' "$PAGER_URL" > $directory/pager.conf
+    done
     chroot . useradd --system --user-group consul
     chroot . chown -R consul: etc/consul.d opt/consul
 fi

@@ -6,7 +6,7 @@
 
 Scripts run outside the hosts, and reach them with substitutes for `ssh` and `scp`. Host names are fully qualified: pg1.example.test.
 Unlike a real host, each has its address before systemd starts, no resolver, no timers and the locale C. The tests that depend on one of
-these change it. The `ssh` has no login session, and accepts no options.
+these change it. The `ssh` has no login session, and accepts no options. A test fails if it has disturbed the hosts' `pager`.
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ from pathlib import Path
 
 from tests.lab.engines.postgres_template import OPERATOR_OPTIONS
 from tests.lab.faults import cgroups, disks
+from tests.lab.installation.debian.pager import URL, Pager
 from tests.lab.network import Host, Network
 from tests.lab.priority import high_cpu_share
 from tests.plugins.left_out import left_out, require_part
@@ -55,6 +56,7 @@ class DebianHosts:
     tree: Path
     tools_dir: Path
     full_names: dict[str, str]
+    pager: Pager
 
     @property
     def hosts(self) -> Mapping[str, Host]:
@@ -117,6 +119,13 @@ class DebianHosts:
             (directory / name).write_text(self.try_shell(shlex.join(("ssh", name, command)), timeout_s=20).stdout, encoding="utf-8")
         return directory
 
+    def assert_pager_is_undisturbed(self) -> None:
+        """Silence proves nothing about an agent that lacks the channel."""
+        file = "/etc/quorate/quorate.yaml"
+        for name in self.running():
+            self.run_on(name, f"! systemctl -q is-active quorate-agent || ! grep -q ^groups: {file} || grep -qF {URL} {file}")
+        self.pager.assert_undisturbed()
+
     def reboot(self, name: str) -> None:
         self.power_off(name)
         self.power_on(name)
@@ -159,6 +168,8 @@ class DebianHosts:
             "FULL_NAME": self.full_names[name],
             "HOSTS": "\n".join(f"{self.hosts[other].address} {full_name} {other}" for other, full_name in self.full_names.items()),
             "DISABLED": DISABLED,
+            "SUBSCRIBE": str(HERE / "subscribe.sh"),
+            "PAGER_URL": URL,
             "CONSUL": str(require_part("Consul")),
             "CONSUL_UNIT": str(HERE / "consul.service"),
         }
@@ -198,7 +209,8 @@ def debian_hosts(
             for program, text in (("ssh", SSH), ("scp", SCP)):
                 (tools_dir / program).write_text(text, encoding="utf-8")
                 (tools_dir / program).chmod(0o755)
-            hosts = DebianHosts(network, tree, tools_dir, {name: f"{name}.{DOMAIN}" for name in numbers} | dict(full_names or {}))
+            names = {name: f"{name}.{DOMAIN}" for name in numbers} | dict(full_names or {})
+            hosts = DebianHosts(network, tree, tools_dir, names, Pager(network))
             for name, number in numbers.items():
                 network.add(name, number)
             for name in numbers:
@@ -207,6 +219,7 @@ def debian_hosts(
                 hosts.wait_for_boot(name)
             try:
                 yield hosts
+                hosts.assert_pager_is_undisturbed()
             except BaseException as error:
                 error.add_note(f"The hosts' logs are in {hosts.save_logs()}")
                 raise

@@ -1,36 +1,44 @@
-"""A further host that receives the notifications of the Debian hosts."""
+"""The person on call for the Debian hosts. subscribe.sh gives every agent that has a group this channel, with default settings."""
 
 from __future__ import annotations
 
-import json
 import sys
-from pathlib import Path
-from typing import Any
+from collections.abc import Iterator
+from contextlib import contextmanager
 
-from tests.lab.installation.debian.hosts import HERE, DebianHosts
+from tests.lab.measurement import pager
+from tests.lab.measurement.planned_work import disturbances
+from tests.lab.measurement.polling_connection import now_ns
+from tests.lab.network import ROOT, Network
 
-ADDRESS = "192.0.2.51"
-URL = f"http://{ADDRESS}:9000/"
+NUMBER = 51
+ADDRESS = f"192.0.2.{NUMBER}"
+URL = f"http://{ADDRESS}:{pager.PORT}/"
+CHANNELS = f'notifications: {{pager: {{webhook: {{url: "{URL}"}}}}}}'
+"""The same as a line of quorate.yaml, for a test in which another program owns that file."""
 
 
 class Pager:
-    def __init__(self, hosts: DebianHosts, directory: Path) -> None:
-        self._hosts = hosts
-        self._file = directory / "pages"
-        self._file.touch()
-        command = [sys.executable, str(HERE.parent / "containers/stack/webhook.py"), str(self._file), ADDRESS]
-        hosts.network.add("pager", 51).start_unit("webhook", command, directory / "pager.log")
+    """Everything that a test does is planned work, unless it is in an `outage` block."""
 
-    def subscribe(self) -> None:
-        """Add the channel to every agent, and verify that it works."""
-        for name in self._hosts.running():
-            self._hosts.run_on(name, f"echo 'notifications: {{team: {{webhook: {{url: \"{URL}\"}}}}}}' >> /etc/quorate/quorate.yaml")
-            self._hosts.run_on(name, "systemctl reload quorate-agent && quorate notify test")
-        assert self.notices()
-        self._file.write_text("", encoding="utf-8")
+    def __init__(self, network: Network) -> None:
+        self._file = network.directory / "pages"
+        self._outages_ns: list[tuple[int, int]] = []
+        command = [sys.executable, "-m", pager.__name__, ADDRESS, str(self._file)]
+        network.add("pager", NUMBER).start_unit("pager", command, network.directory / "pager.log", {"PYTHONPATH": str(ROOT)})
 
-    def notices(self) -> list[dict[str, Any]]:
-        return [notice for line in self._file.read_text(encoding="utf-8").splitlines() for notice in json.loads(line)["notices"]]
+    def notifications(self) -> list[pager.Notification]:
+        return pager.read_notifications(self._file)
 
-    def pages(self) -> list[dict[str, Any]]:
-        return [notice for notice in self.notices() if (notice["stage"], notice["level"]) == ("began", "bad")]
+    @contextmanager
+    def outage(self, reason: str) -> Iterator[None]:
+        """Allow any message during the block, because it causes a failure or the manual says that it needs an outage."""
+        assert reason
+        began_ns = now_ns()
+        yield
+        self._outages_ns.append((began_ns, now_ns()))
+
+    def assert_undisturbed(self) -> None:
+        planned = (sent for sent in self.notifications() if not any(began <= sent.at_ns <= ended for began, ended in self._outages_ns))
+        found = list(disturbances(planned))
+        assert not found, "\n".join(found)

@@ -8,3 +8,4 @@ steps:
   - {after: takeover, fault: heal}
 until: whole
 expect: {phases: {backend_killed: {outage_s_max: 3}}, leader_changes: 1, acknowledged_lost_max: 0, writable_overlap_s_max: 0}
+may_page: A script kills a backend.

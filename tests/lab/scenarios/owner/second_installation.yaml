@@ -50,3 +50,4 @@ steps:
       prints False status paused
 until: whole
 expect: {acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 0, all_streaming: true, pages: 0}
+may_page: The second installation is refused.

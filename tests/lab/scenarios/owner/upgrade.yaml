@@ -19,3 +19,4 @@ steps:
   - {wait: 0s, host: h3, shell: "staging_is_refused; staging_is_untouched; ! grep -h not_admitted $LAB/h?/agent.log"}
 until: whole
 expect: {acknowledged_lost_max: 0, writable_overlap_s_max: 0, leader_changes: 1, all_streaming: true}
+may_page: The second installation is refused.

@@ -125,7 +125,7 @@ class BackupCheck:
             self._apply_status()
             if not self._host.groups.is_primary_here(self._group):
                 continue
-            survey = Survey(self._host, tool, self._report_store, self._control)
+            survey = Survey(self._host, tool, self._report_store, self._control, self._jobs)
             task = asyncio.create_task(survey.run(), name=f"survey the backups of {self._group}")
             try:
                 await self._supervise_survey(survey, task)

@@ -6,6 +6,7 @@ The leader writes the status, and may ask one member at a time for WAL files. Ea
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Mapping
 from dataclasses import dataclass
 
 from agent.coordination.coordinator import Coordinator, Snapshot
@@ -43,6 +44,8 @@ class LeaderReport:
     status: BackupStatus
     wall_s: float
     request: FileRequest | None = None
+    since: Mapping[str, float] | None = None
+    """The result of `in_effect_since`, which the next leader continues."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,13 +16,13 @@ import structlog
 from actions.base import ActionError
 from agent.engines.backup_tool import BackupTool
 from agent.jobs.backups.reports import FileRequest, LeaderReport, ReportStore
-from agent.jobs.backups.verdict import Evidence, abridged, assess, overdue_before_wall_s, with_overdue
+from agent.jobs.backups.verdict import Evidence, abridged, assess, in_effect_since, with_overdue
 from agent.jobs.contract import JobRefused
 from agent.jobs.control import JobControl
 from agent.jobs.host import Host
 from agent.jobs.schedules import schedules_of
 from agent.reporting.backup_status import BackupStatus, RepositoryStatus
-from agent.reporting.job_status import JobRequest
+from agent.reporting.job_status import JobRequest, JobsStatus
 from agent.toolkit.errors import CoordinationError
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.polling import Polling
@@ -61,11 +61,19 @@ class _Repository:
 class Survey:
     """Monitors the repositories during one term of this node as leader, starting from what the previous leader published."""
 
-    def __init__(self, host: Host, tool: BackupTool, report_store: ReportStore, control: Callable[[], Awaitable[JobControl]]) -> None:
+    def __init__(
+        self,
+        host: Host,
+        tool: BackupTool,
+        report_store: ReportStore,
+        control: Callable[[], Awaitable[JobControl]],
+        jobs: Callable[[], JobsStatus],
+    ) -> None:
         self._host = host
         self._tool = tool
         self._report_store = report_store
         self._control = control
+        self._jobs = jobs
         self._group = tool.configuration.groups[tool.group]
         self._repositories: list[_Repository] = []
         self._problem = ""
@@ -216,15 +224,16 @@ class Survey:
         published: tuple[object, Instant] | None = None
         while True:
             self._changed.clear()
-            status = await self._status()
-            content = (replace(status, archive_lag_s=None), self._request)
+            status, since = await self._status()
+            content = (replace(status, archive_lag_s=None), self._request, since)
             is_due = published is None or published[0] != content or observer_elapsed_s(published[1], clock.now()) >= REPUBLISH_S
             if is_due:
-                is_stored = await self._report_store.write_leader(LeaderReport(status, clock.wall_s(), self._request))
+                is_stored = await self._report_store.write_leader(LeaderReport(status, clock.wall_s(), self._request, since))
                 published = (content, clock.now()) if is_stored else None
             await wait_for_event(self._changed, MEASURE_INTERVAL_S)
 
-    async def _status(self) -> BackupStatus:
+    async def _status(self) -> tuple[BackupStatus, dict[str, float]]:
+        """Return the status, and since when each schedule and repository has been configured."""
         host = self._host
         name = self._tool.group
         lag_s = await self._tool.archive_lag_s(host.clock.wall_s())
@@ -232,8 +241,14 @@ class Survey:
         wall_s = host.clock.wall_s()
         if lag_s is not None and self._has_taken_over:  # files may be left from this member's earlier term
             lag_s = min(lag_s, observer_elapsed_s(self._started_at, now))
-        due_wall_s = overdue_before_wall_s([entry for entry in schedules_of(name, self._group) if entry.kind == "backup"], wall_s)
+        schedules = [entry for entry in schedules_of(name, self._group) if entry.kind == "backup"]
         statuses = [entry.status for entry in self._repositories if entry.status is not None]
+        previous = self._report_store.leader
+        known = {} if previous is None else previous.since
+        if known is None:  # an older agent has made that report, and the repositories may not have been read since
+            known = dict.fromkeys((*(entry.name for entry in schedules), *(str(entry.number) for entry in self._repositories)), 0.0)
+        since = in_effect_since(known, schedules, statuses, wall_s)
+        overdue = {entry.number for entry in (() if previous is None else previous.status.repositories) if entry.is_overdue}
         problems = {
             node: report.problem for node, report in self._report_store.members.items() if report.problem and node in self._group.members
         }
@@ -241,19 +256,22 @@ class Survey:
             name,
             host.node,
             self._group.objectives.restore.rpo,
-            tuple(with_overdue(entry, due_wall_s) for entry in statuses),
+            tuple(with_overdue(entry, schedules, wall_s, since, was_overdue=entry.number in overdue) for entry in statuses),
             unread=tuple(entry.number for entry in self._repositories if entry.status is None),
             repairing=frozenset(entry.number for entry in self._repositories if _is_repairing(entry, now)),
             archive_lag_s=lag_s,
             member_problems=problems,
             claim_problems={entry.number: entry.claim_problem for entry in self._repositories if entry.claim_problem},
             problem=self._problem,
+            new_for_s={entry.number: wall_s - since[str(entry.number)] for entry in statuses if since[str(entry.number)]},
+            job=next((job for job in self._jobs().open if job.subject == name), None),
         )
         status, sentence = assess(evidence)
         read_wall_s = min((entry.read_wall_s for entry in self._repositories if entry.read_wall_s is not None), default=0.0)
-        return BackupStatus(
+        result = BackupStatus(
             name, self._tool.name, host.node, read_wall_s, status.value, sentence, evidence.repositories, lag_s, evidence.rpo_s
         )
+        return result, since
 
 
 def _is_repairing(repository: _Repository, now: Instant) -> bool:

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from agent.jobs.schedules import Schedule
 from agent.reporting.backup_status import RepositoryStatus, utc_text
+from agent.reporting.job_status import JobStatus
 from agent.toolkit.units import format_elapsed
 from checks.base import Status
 
@@ -14,6 +15,10 @@ WORST_FIRST = (Status.UNHEALTHY, Status.DEGRADED, Status.UNKNOWN)
 MAX_FINDINGS = 3
 MAX_LISTED_BACKUPS = 5
 MAX_LISTED_PERIODS = 10
+SETUP_S = 3600.0
+"""How long a new repository may be without a backup before the check is unhealthy."""
+FIRST_BACKUP_S = 86400.0
+"""The same while a backup is running."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +38,21 @@ class Evidence:
     """Why the leader cannot list the repositories, or empty if it can."""
     claim_problems: Mapping[int, str] = field(default_factory=dict)
     """For each repository, why the leader cannot show there that the group is alive."""
+    new_for_s: Mapping[int, float] = field(default_factory=dict)
+    """For each repository that has never had a backup, how long ago it was configured."""
+    job: JobStatus | None = None
+    """The group's open job. No backup can start beside it."""
+
+    @property
+    def advice(self) -> str:
+        """How to get a backup."""
+        if self.job is None:
+            return f"run: quorate backup run {self.group}"
+        return f"{self.job.kind} {self.job.identity} is still running, see: quorate job show {self.job.identity}"
+
+    def is_being_set_up(self, repository: RepositoryStatus) -> bool:
+        limit_s = FIRST_BACKUP_S if self.job is not None and self.job.kind == "backup" else SETUP_S
+        return not repository.is_broken and self.new_for_s.get(repository.number, limit_s) < limit_s
 
 
 def assess(evidence: Evidence) -> tuple[Status, str]:
@@ -63,7 +83,8 @@ def _findings(evidence: Evidence) -> Iterator[tuple[Status, str]]:
             f"WAL has waited {format_elapsed(evidence.archive_lag_s)} to be archived, "
             f"longer than the RPO of {format_elapsed(evidence.rpo_s)}"
         )
-        yield Status.UNHEALTHY, f"{late}, and is filling pg_wal on {evidence.leader}"
+        lacks_stanza = any(entry.problem and evidence.is_being_set_up(entry) for entry in evidence.repositories)
+        yield Status.DEGRADED if lacks_stanza else Status.UNHEALTHY, f"{late}, and is filling pg_wal on {evidence.leader}"
     affected: dict[tuple[Status, str], list[str]] = {}
     for repository in evidence.repositories:
         for finding in _repository_findings(repository, evidence):
@@ -76,8 +97,10 @@ def _findings(evidence: Evidence) -> Iterator[tuple[Status, str]]:
 
 def _repository_findings(repository: RepositoryStatus, evidence: Evidence) -> Iterator[tuple[Status, str]]:
     newest = repository.newest
-    run = f"run: quorate backup run {evidence.group}"
-    if repository.problem:
+    run = evidence.advice
+    if evidence.is_being_set_up(repository):
+        yield Status.DEGRADED, repository.problem or f"there is no backup yet; {run}"
+    elif repository.problem:
         yield Status.UNHEALTHY if newest is None or repository.is_broken else Status.DEGRADED, repository.problem
     elif newest is None:
         yield Status.UNHEALTHY, f"there is no {'usable ' if repository.backups else ''}backup; {run}"
@@ -96,18 +119,39 @@ def _repository_findings(repository: RepositoryStatus, evidence: Evidence) -> It
         yield Status.DEGRADED, evidence.claim_problems[repository.number]
 
 
-def overdue_before_wall_s(schedules: Sequence[Schedule], now_wall_s: float) -> float:
+def in_effect_since(
+    known: Mapping[str, float], schedules: Iterable[Schedule], repositories: Iterable[RepositoryStatus], now_wall_s: float
+) -> dict[str, float]:
+    """Return since when each schedule, by name, and each repository, by number, has been configured.
+
+    `known` is the previous result. The time is 0 for a repository that has had a backup, even if it is lost or unreadable now.
+    """
+    since = {key: wall_s for key, wall_s in known.items() if key.isdecimal()}
+    for entry in repositories:
+        since[str(entry.number)] = 0.0 if entry.backups or entry.earlier_backups else known.get(str(entry.number), now_wall_s)
+    return since | {schedule.name: known.get(schedule.name, now_wall_s) for schedule in schedules}
+
+
+def overdue_before_wall_s(schedules: Sequence[Schedule], now_wall_s: float, since: Mapping[str, float]) -> float:
     """Return the second most recent time at which a backup was scheduled, or 0 if there is none.
 
     Backups are overdue if none has been taken since then. The most recent scheduled time is not used, because its backup may still be
-    running.
+    running. A schedule has no times before its entry in `since`.
     """
-    latest = max((schedule.surrounding_times(now_wall_s)[0] for schedule in schedules), default=0)
-    return max((schedule.surrounding_times(latest - 1)[0] for schedule in schedules), default=0) if latest else 0
+
+    def latest_up_to(wall_s: float) -> float:
+        times = ((schedule.surrounding_times(wall_s)[0], since.get(schedule.name, 0.0)) for schedule in schedules)
+        return max((due for due, since_wall_s in times if due >= since_wall_s), default=0)
+
+    latest = latest_up_to(now_wall_s)
+    return latest_up_to(latest - 1) if latest else 0
 
 
-def with_overdue(repository: RepositoryStatus, due_wall_s: float) -> RepositoryStatus:
-    """Return a copy that says whether the newest usable backup ended before `due_wall_s`."""
+def with_overdue(
+    repository: RepositoryStatus, schedules: Sequence[Schedule], now_wall_s: float, since: Mapping[str, float], *, was_overdue: bool
+) -> RepositoryStatus:
+    """Return a copy that says whether the newest usable backup is overdue. A change of the schedule does not forgive one that was."""
+    due_wall_s = overdue_before_wall_s(schedules, now_wall_s, {} if was_overdue else since)
     return replace(repository, is_overdue=repository.newest is not None and repository.newest.ended_wall_s < due_wall_s)
 
 

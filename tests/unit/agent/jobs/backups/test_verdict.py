@@ -6,17 +6,20 @@ from datetime import datetime
 import pytest
 
 from agent.decision.event_kind import ConditionKind
-from agent.jobs.backups.verdict import Evidence, abridged, assess, overdue_before_wall_s, with_overdue
+from agent.jobs.backups.verdict import Evidence, abridged, assess, in_effect_since, overdue_before_wall_s, with_overdue
 from agent.jobs.schedules import Schedule
 from agent.notifications.conditions import alert_conditions
 from agent.reporting.backup_status import BackupEntry, BackupStatus, RepositoryStatus, TimeRange
 from agent.reporting.check_verdicts import check_verdicts
+from agent.reporting.job_status import JobStatus
 from agent.reporting.status import Level
 from tests.unit.agent.reporting.samples import document
 
 GOOD = BackupEntry("good", "full", 10, 20)
 UNUSABLE = BackupEntry("unusable", "full", 30, 40, problem="its WAL is missing", is_usable=False)
 HEALTHY = RepositoryStatus(1, (GOOD,), (TimeRange(20, 90),))
+BACKUP_JOB = JobStatus("3f9a71c0", "main", "backup", "the schedule", "", 0.0, "copying")
+EVERY_MINUTE = Schedule("main", "backup", "* * * * *", "UTC")
 
 
 @pytest.mark.parametrize(
@@ -37,6 +40,14 @@ HEALTHY = RepositoryStatus(1, (GOOD,), (TimeRange(20, 90),))
         ({"problem": "unreachable"}, {}, "degraded"),
         ({"problem": "unreachable", "is_overdue": True}, {}, "unhealthy"),
         ({"problem": "unreachable", "backups": ()}, {}, "unhealthy"),
+        ({"problem": "no stanza", "backups": ()}, {"new_for_s": {1: 3599}, "archive_lag_s": 301}, "degraded"),
+        ({"problem": "no stanza", "backups": ()}, {"new_for_s": {1: 3600}}, "unhealthy"),
+        ({"problem": "another cluster", "is_broken": True, "backups": ()}, {"new_for_s": {1: 0}}, "unhealthy"),
+        ({"backups": ()}, {"new_for_s": {1: 0}}, "degraded"),
+        ({"backups": ()}, {"new_for_s": {1: 0}, "archive_lag_s": 301}, "unhealthy"),
+        ({"backups": ()}, {"new_for_s": {1: 3600}}, "unhealthy"),
+        ({"backups": ()}, {"new_for_s": {1: 3600}, "job": BACKUP_JOB}, "degraded"),
+        ({"backups": ()}, {"new_for_s": {1: 86400}, "job": BACKUP_JOB}, "unhealthy"),
         ({"warning": "a foreign timeline"}, {}, "degraded"),
     ],
 )
@@ -55,7 +66,7 @@ def test_backup_check_status_follows_from_repositories_and_archiving(repository,
 )
 def test_backup_is_overdue_after_two_scheduled_times_without_a_newer_one(crons, now, expected):
     schedules = [Schedule("main", "backup", cron, "UTC") for cron in crons]
-    assert overdue_before_wall_s(schedules, datetime.fromisoformat(now).timestamp()) == datetime.fromisoformat(expected).timestamp()
+    assert overdue_before_wall_s(schedules, datetime.fromisoformat(now).timestamp(), {}) == datetime.fromisoformat(expected).timestamp()
 
 
 def test_repository_summary_keeps_the_newest_usable_backup_and_the_earliest_restorable_time():
@@ -81,7 +92,31 @@ def test_backup_status_appears_in_verdicts_and_notifications(status, levels, is_
 
 
 @pytest.mark.parametrize(
-    ("backups", "due_wall_s", "expected"), [((GOOD,), 20, False), ((GOOD,), 21, True), ((GOOD, UNUSABLE), 21, True), ((), 21, False)]
+    ("backups", "now_s", "changed_s", "was_overdue", "expected"),
+    [
+        ((GOOD,), 119, 0, False, False),
+        ((GOOD,), 120, 0, False, True),
+        ((GOOD, replace(UNUSABLE, ended_wall_s=100)), 120, 0, False, True),
+        ((), 120, 0, False, False),
+        pytest.param((GOOD,), 719, 601, False, False, id="one time since the change"),
+        pytest.param((GOOD,), 720, 601, False, True, id="two times since the change"),
+        pytest.param((GOOD,), 601, 601, True, True, id="overdue before the change"),
+    ],
 )
-def test_repository_is_overdue_if_its_newest_usable_backup_ended_before_the_due_time(backups, due_wall_s, expected):
-    assert with_overdue(replace(HEALTHY, backups=backups), due_wall_s).is_overdue is expected
+def test_repository_is_overdue_if_two_times_of_the_schedule_in_effect_have_passed(backups, now_s, changed_s, was_overdue, expected):
+    since = {EVERY_MINUTE.name: changed_s}
+    assert with_overdue(replace(HEALTHY, backups=backups), [EVERY_MINUTE], now_s, since, was_overdue=was_overdue).is_overdue is expected
+
+
+def test_a_repository_that_has_had_a_backup_is_never_new_again():
+    empty = RepositoryStatus(1)
+    since = in_effect_since({"a former schedule": 5}, [EVERY_MINUTE], [empty], 10)
+    assert in_effect_since(since, [EVERY_MINUTE], [empty], 20) == {"1": 10, EVERY_MINUTE.name: 10}
+    for repositories in ([HEALTHY], [], [empty]):
+        since = in_effect_since(since, [], repositories, 30)
+    assert since == {"1": 0}
+
+
+def test_advice_names_the_open_job_instead_of_a_command_that_it_would_refuse():
+    _, sentence = assess(Evidence("main", "pg1", 300, (replace(HEALTHY, is_overdue=True),), job=BACKUP_JOB))
+    assert sentence.endswith("missing; backup 3f9a71c0 is still running, see: quorate job show 3f9a71c0")

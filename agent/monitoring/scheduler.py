@@ -3,7 +3,7 @@
 No check runs twice at the same time. A probe that ignores its deadline and its cancellation is abandoned and counted, and delays no other.
 At most `parallel` probes run at once, and nothing here raises because of a check or a listener. Results are kept in memory only; listeners
 are notified of every run and every change. A `WorkerCheck` runs in another process, whose pool enforces the deadline and the concurrency
-limit. Any other check runs in this one.
+limit. Any other check runs in this one. If a run is overdue for any reason, the last result expires here, for everything that reads it.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import structlog
 
@@ -33,6 +33,9 @@ MAX_LOGGED_BUGS = 10
 """Distinct tracebacks that are logged for one check."""
 CLOSE_TIMEOUT_S = 2.0
 YIELD_EVERY = 50
+EXPIRY_MARGIN_S = 15.0
+"""The last result expires once the next run has taken this much longer than its timeout. That allows for the start of a worker."""
+EXPIRED = "result_expired"
 MAX_RECENT_RUNS = 30
 """The number of runs of each check that are kept for display."""
 
@@ -145,6 +148,8 @@ class _Entry:
     run: asyncio.Task[Result] | None = None
     began_at: Instant | None = None
     logged_bugs: set[str] = field(default_factory=set)
+    unexpired: CheckState | None = None
+    """While `state` has expired, what it was before. Rise and fall continue from that, so a check that queues can still change."""
 
 
 class Scheduler:
@@ -254,6 +259,7 @@ class Scheduler:
     # ------------------------------------------------------------ one run
 
     async def _run(self, entry: _Entry) -> Result:
+        expiry = asyncio.get_running_loop().call_later(entry.state.scheduled.timeout_s + EXPIRY_MARGIN_S, self._expire, entry)
         try:
             failed = self._failed_requirements(entry)
             is_probed = all(_fails_only_above_liveness(required) for required in failed)
@@ -268,7 +274,18 @@ class Scheduler:
             self._record_result(entry, result, outcome.measured)
             return result
         finally:
+            expiry.cancel()
             entry.run = None
+
+    def _expire(self, entry: _Entry) -> None:
+        before = entry.state
+        if before.last is None:
+            return
+        sentence = "the last result has expired, because the next run is overdue. Its worker process may be stopped or overloaded"
+        result = Result(Status.UNKNOWN, sentence, causes=(EXPIRED,))
+        entry.unexpired = before
+        entry.state = _with_result(before, before, result, NOTHING_MEASURED, self._clock.now())
+        self._notify(before, entry.state)
 
     def _failed_requirements(self, entry: _Entry) -> list[CheckState]:
         """Return the required checks that are unhealthy. One that has no verdict yet does not count."""
@@ -290,34 +307,24 @@ class Scheduler:
         before = entry.state
         now = self._clock.now()
         wall_s = self._clock.wall_s()
-        verdict = before.verdict.step(result.status)
         is_failure = result.status in {Status.UNHEALTHY, Status.UNKNOWN}
-        if result.status is verdict.status:
-            causes = result.causes
-        elif verdict.status is before.status:
-            causes = before.causes
-        else:
-            causes = ()
-        entry.state = replace(
+        entry.state = _with_result(
             before,
-            verdict=verdict,
-            last=result,
-            since=now if before.since is None or verdict.status is not before.status else before.since,
+            entry.unexpired or before,
+            result,
+            measured,
+            now,
             ran_wall_s=wall_s,
             began_at=entry.began_at,
             last_success_wall_s=before.last_success_wall_s if is_failure else wall_s,
             runs=before.runs + 1,
             failures=before.failures + is_failure,
-            parts=step_parts(before.parts, result, before.scheduled.rise, before.scheduled.fall, now),
-            for_gates=step_component(before.for_gates, gate_status_of(result), before.scheduled.rise, before.scheduled.fall, now),
-            for_actions=step_component(before.for_actions, trigger_status_of(result), before.scheduled.rise, before.scheduled.fall, now),
             facts=result.facts or before.facts,
             facts_wall_s=before.facts_wall_s if result.facts is None else wall_s,
             recent=(*before.recent[1 - MAX_RECENT_RUNS :], RunStatus(result.status, result.latency_s)),
-            measured=measured,
-            causes=causes,
             failure_sentence=result.sentence if result.status is Status.UNHEALTHY else before.failure_sentence,
         )
+        entry.unexpired = None
         if self._on_run is not None:
             _call_listener(self._on_run, entry.state)
         self._notify(before, entry.state)
@@ -329,6 +336,26 @@ class Scheduler:
         if after.status is not before.status:
             for listener in tuple(self._listeners):
                 _call_listener(listener, after)
+
+
+def _with_result(before: CheckState, basis: CheckState, result: Result, measured: Measured, now: Instant, **others: Any) -> CheckState:
+    """Return the state with the verdicts that follow those of `basis` after this result, and with the `others` of its fields replaced."""
+    rise = before.scheduled.rise
+    fall = before.scheduled.fall
+    verdict = basis.verdict.step(result.status)
+    kept_causes = basis.causes if verdict.status is basis.status else ()
+    return replace(
+        before,
+        verdict=verdict,
+        last=result,
+        since=now if before.since is None or verdict.status is not before.status else before.since,
+        parts=step_parts(basis.parts, result, rise, fall, now),
+        for_gates=step_component(basis.for_gates, gate_status_of(result), rise, fall, now),
+        for_actions=step_component(basis.for_actions, trigger_status_of(result), rise, fall, now),
+        measured=measured,
+        causes=result.causes if result.status is verdict.status else kept_causes,
+        **others,
+    )
 
 
 def _fails_only_above_liveness(state: CheckState) -> bool:

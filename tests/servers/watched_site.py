@@ -6,6 +6,7 @@ A test calls the `with_...` methods, then `start`. All settings but the channels
 from __future__ import annotations
 
 import asyncio
+import json
 import os
 import signal
 import socket
@@ -228,6 +229,14 @@ class WatchedSite:
 
     def freeze_agent(self) -> None:
         assert self.supervisor.send_signal(f"agent {self.victim}", signal.SIGSTOP)
+
+    def freeze_check_workers(self) -> None:
+        """Stop each worker together with the supervisor that would replace it."""
+        lines = (self.folder / f"agent.{self.victim}.log").read_text(encoding="utf-8").splitlines()
+        (supervisor,) = (json.loads(line)["pid"] for line in lines if "check_worker.started" in line)
+        for pid in (supervisor, *map(int, Path(f"/proc/{supervisor}/task/{supervisor}/children").read_text(encoding="ascii").split())):
+            freeze(pid)
+            self._stack.callback(os.kill, pid, signal.SIGCONT)
 
     def kill_server(self, name: str) -> None:
         """Kill a member's Redis so that its agent cannot start it again."""

@@ -62,6 +62,7 @@ AGENT = (Site.kill_agent, Site.freeze_agent)
 WATCHDOG = (None, Site.freeze_watchdog)  # a dead one is replaced at once
 COORDINATOR = (lambda site: site.etcd.kill(), lambda site: site.etcd.freeze())
 TARGET = (lambda site: site.shop.kill(), lambda site: site.shop.freeze())
+WORKER = (None, Site.freeze_check_workers)  # a dead one is replaced at once
 JOB = (None, lambda site: site.job.cancel())  # its last call remains on disk
 ALERTMANAGER = (lambda site: site.alertmanager.kill(), lambda site: site.alertmanager.freeze())
 REPOSITORY = (Site.remove_repository, Site.freeze_repository)
@@ -91,6 +92,7 @@ SOURCES = (
     Source("group", "the coordinator", GROUP, *COORDINATOR, *OF_GROUP),
     Source("check", "its target", CHECK, *TARGET, r"^shop is unhealthy", "check.changed shop"),
     Source("check", "the job that calls it", (Site.with_job,), *JOB, r"^export is unhealthy", "check.changed export"),
+    Source("check", "its worker process", (Site.with_one_node, *CHECK), *WORKER, r"^shop is unknown", "check.changed shop"),
     Source("check", "the agent that runs it", CHECK, *AGENT, *OF_SILENT_NODE),
     Source("check", "the coordinator", CHECK, *COORDINATOR, *OF_SILENT_NODE),
     Source("gate", "a check's target", GATE, *TARGET, *OF_CLOSED_GATE),

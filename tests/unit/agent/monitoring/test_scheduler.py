@@ -93,6 +93,26 @@ async def test_check_runs_repeatedly_and_its_last_run_is_kept() -> None:
     assert check.closed == 1
 
 
+async def test_a_result_expires_while_its_run_queues_and_the_failures_still_add_up(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("agent.monitoring.scheduler.EXPIRY_MARGIN_S", -59.99)
+    check = ScriptedCheck()
+    scheduler = Scheduler(ShiftedClock(), parallel=1)
+    changes: list[tuple[Status, Status]] = []
+    scheduler.subscribe(lambda state: changes.append((state.status, state.action_status)))
+    await scheduler.reload([ScheduledCheck("a", check, 60, 60, 1, 2)])
+    await run_now(scheduler, "a")
+    check.result = UNHEALTHY_RESULT
+    for _ in range(2):
+        async with scheduler._slots:
+            run = asyncio.create_task(run_now(scheduler, "a"))
+            await eventually_async(lambda: scheduler.states()["a"].causes == ("result_expired",))
+        await run
+    state = scheduler.states()["a"]
+    await scheduler.close()
+    assert changes == [(status, status) for status in (Status.HEALTHY, Status.UNKNOWN, Status.HEALTHY, Status.UNKNOWN, Status.UNHEALTHY)]
+    assert (state.runs, state.failures) == (3, 2)
+
+
 async def test_recovering_check_keeps_the_message_of_its_failure() -> None:
     check = ScriptedCheck()
     scheduler = Scheduler(ShiftedClock())

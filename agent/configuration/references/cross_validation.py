@@ -6,6 +6,7 @@ itself, so a section that contains a mistake is not also reported as missing.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from fnmatch import fnmatchcase
@@ -14,7 +15,7 @@ from agent.configuration.address import is_ip_address
 from agent.configuration.check_kinds import validate_options
 from agent.configuration.discovery import discovery_problems
 from agent.configuration.engine_section import merged_section
-from agent.configuration.group_spec import NO_PEER_KEY, failsafe_off_reason, has_sites
+from agent.configuration.group_spec import NO_PEER_KEY, failsafe_off_reason, has_sites, required_fences_of
 from agent.configuration.model import Configuration, Group, Node
 from agent.configuration.parsing.document import Document, Path, Problem
 from agent.configuration.parsing.error_messages import did_you_mean, planned_value_message
@@ -36,6 +37,12 @@ from checks.loading import is_plugin
 MIN_TTL_S = 0.5
 MIN_FENCE_BUDGET_S = 0.1
 MAX_WATCHDOG_TIMEOUT_S = 600
+MAX_TTL_S = 600.0
+MAX_FENCE_BUDGET_S = 60.0
+MAX_GUARDED_GROUPS = 32
+"""The watchdog refuses more than each of these three."""
+MAX_HELD_REPLICAS = 32
+"""The holder of a Redis primary's replies exempts no more replicas."""
 MAX_HINTS = 50
 """Limit on "did you mean" hints, because each one searches what may be thousands of names."""
 
@@ -58,6 +65,7 @@ def cross_validate(configuration: Configuration, document: Document, *, skip_plu
         *validate_remote_fences(configuration),
         *backup_problems(configuration),
         *validate_watchdog_devices(configuration),
+        *_watchdog_problems(configuration),
         *validate_gates(configuration, document),
         *validate_remediations(configuration, document),
         *validate_notifications(configuration),
@@ -172,6 +180,9 @@ def _group_problems(name: str, group: Group, node_names: tuple[str, ...], nodes:
     if group.engine == "redis" and group.durability is Durability.SYNC and group.sites is not None and group.sites.first is not None:
         sentence = "sync is not supported for Redis if each site has its own coordinator, because a lost site would prevent every failover"
         yield Problem((*base, "durability"), f"{sentence}; remove this key", ((*base, "sites"),))
+    if group.engine == "redis" and group.durability is Durability.SYNC and len(group.members) > MAX_HELD_REPLICAS + 1:
+        sentence = f"a Redis group in sync can have at most {MAX_HELD_REPLICAS + 1} members, not {len(group.members)}"
+        yield Problem((*base, "members"), sentence, ((*base, "durability"),))
     if group.member_checks and group.engine not in ("postgres", "redis"):
         yield Problem((*base, "member_checks"), "only Postgres and Redis members get checks; remove this key, and write them in `checks`")
     yield from _strict_mode_problems(base, group)
@@ -353,6 +364,23 @@ def validate_failsafe(configuration: Configuration) -> Iterator[Problem]:
     for name, group in configuration.groups.items():
         if "failsafe" in group.lease.model_fields_set and failsafe_off_reason(configuration, name) == NO_PEER_KEY:
             yield Problem(("groups", name, "lease", "failsafe"), NO_PEER_KEY, (("api",), ("groups", name, "lease")))
+
+
+def _watchdog_problems(configuration: Configuration) -> Iterator[Problem]:
+    """Reject what a node's watchdog would refuse to guard, because that member could then never lead."""
+    guarded: Counter[str] = Counter()
+    for name, group in configuration.groups.items():
+        if FenceLayer.WATCHDOG not in required_fences_of(group):
+            continue
+        guarded.update(group.members.keys())
+        for key, seconds, limit_s in (("ttl", group.lease.ttl, MAX_TTL_S), ("fence_budget", group.lease.fence_budget, MAX_FENCE_BUDGET_S)):
+            if seconds > limit_s:
+                yield Problem(
+                    ("groups", name, "lease", key), f"expected at most {format_duration(limit_s)}, not {format_duration(seconds)}"
+                )
+        for node in (node for node in group.members if guarded[node] == MAX_GUARDED_GROUPS + 1):
+            sentence = f"a node can be a member of at most {MAX_GUARDED_GROUPS} groups; run a further node on this host for the others"
+            yield Problem(("groups", name, "members", node), sentence)
 
 
 def validate_watchdog_devices(configuration: Configuration) -> Iterator[Problem]:

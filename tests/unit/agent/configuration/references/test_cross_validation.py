@@ -1,11 +1,16 @@
+import json
 from collections.abc import Callable
 
 import pytest
 
+from actions.redis.hold.holder import MAX_REPLICAS
 from agent.configuration.engine_section import postgres_of
 from agent.configuration.loader import parse
 from agent.configuration.model import Configuration
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.instant import NANOSECONDS
+from agent.watchdog.deadline import MAX_DEADLINE_AHEAD_NS
+from agent.watchdog.protocol import MAX_ADDRESSES, MAX_FENCE_BUDGET_S, MAX_GROUPS
 
 Problems = Callable[[str], tuple[str, ...]]
 
@@ -34,6 +39,42 @@ def test_engine_section_of_a_non_member_is_an_error(configuration: Configuration
 def test_two_instances_may_share_a_port_only_on_different_addresses(base: str, problems: Problems) -> None:
     assert problems(base.replace("8482}", "8482, address: 192.0.2.2}").replace("5434", "5433")) == ()
     assert len(problems(base.replace("5434", "5433"))) == 1
+
+
+def redis_groups(groups: int = 1, members: int = 1, **keys: object) -> str:
+    nodes = {f"n{number}": {"address": f"192.0.2.{number}", "api": f"192.0.2.{number}:8480"} for number in range(1, members + 1)}
+    sections = {
+        f"g{number}": {
+            "engine": "redis",
+            "members": [*nodes],
+            "redis": {"port": 7000 + number, "data_dir": f"/{number}", "config_file": f"/{number}.conf"},
+            **keys,
+        }
+        for number in range(groups)
+    }
+    return json.dumps({"coordination": {"etcd": {"url": "http://192.0.2.1:2379"}}, "nodes": nodes, "groups": sections})
+
+
+@pytest.mark.parametrize(
+    ("limit", "text_with"),
+    [
+        pytest.param(MAX_GROUPS, lambda count: redis_groups(groups=count), id="groups"),
+        pytest.param(MAX_REPLICAS + 1, lambda count: redis_groups(members=count, durability="sync"), id="replicas"),
+        pytest.param(int(MAX_FENCE_BUDGET_S), lambda seconds: redis_groups(lease={"fence_budget": f"{seconds}s"}), id="fence_budget"),
+        pytest.param(
+            MAX_DEADLINE_AHEAD_NS // NANOSECONDS, lambda seconds: redis_groups(lease={"ttl": f"{seconds}s"}, cooldown="1h"), id="ttl"
+        ),
+        pytest.param(
+            MAX_ADDRESSES,
+            lambda count: redis_groups(follows_leader=[{"vip": {"address": f"192.0.2.{100 + number}/24"}} for number in range(count)]),
+            id="VIPs",
+        ),
+    ],
+)
+def test_what_would_be_refused_at_run_time_is_invalid(limit: int, text_with: Callable[[int], str], problems: Problems) -> None:
+    assert problems(text_with(limit)) == ()
+    (problem,) = problems(text_with(limit + 1))
+    assert "at most" in problem
 
 
 def test_a_group_may_use_a_node_of_another_group(base: str, problems: Problems) -> None:

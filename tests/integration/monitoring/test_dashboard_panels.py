@@ -236,6 +236,12 @@ def test_panels_are_distinct_and_do_not_overlap(name: str) -> None:
     assert max(x for area in areas.values() for x, _ in area) == 23
 
 
+def test_annotations_miss_no_event_between_the_steps_of_a_long_range() -> None:
+    annotations = (each for dashboard in DASHBOARDS.values() for each in dashboard.get("annotations", {}).get("list", ()))
+    expressions = [each["expr"] for each in annotations if "expr" in each]
+    assert {window for expression in expressions for window in re.findall(r"\[(.*?)\]", expression)} == {"$__rate_interval"}
+
+
 def test_every_query_uses_the_datasource_variable() -> None:
     sources = [source for query in QUERIES for source in (query.panel["datasource"], query.target.get("datasource")) if source]
     assert {source["uid"] for source in sources} == {"${datasource}"}

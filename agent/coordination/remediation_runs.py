@@ -19,6 +19,7 @@ PAUSE_KEY = f"{KEY_PREFIX}pause"
 STEP_GUARD_KEY = f"{KEY_PREFIX}turn"
 """Written by each step and each pause. A step starts only if this key is unchanged since its conditions were evaluated."""
 MAX_MESSAGE_LENGTH = 300
+MAX_EARLIER_FAILURES = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,6 +51,16 @@ class StoredFix:
     approved_by: str
     sentence: str
     is_unconfirmed: bool = False
+    errors: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class StoredFailure:
+    """An earlier run that took a step, and gave up or had no step that succeeded."""
+
+    identity: str
+    arrived_wall_s: float
+    sentence: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,6 +87,22 @@ class StoredRun:
     """The run before this one, if it helped. It returns if this one stems from a late webhook."""
     is_unconfirmed: bool = False
     """Whether it counts as having helped only because its alert is gone."""
+    is_fetched: bool = False
+    """Whether an agent has found its alert in Alertmanager. The webhook for the same alert may then still arrive."""
+    steps: tuple[str, ...] = ()
+    """What each step so far has done, or why it has failed."""
+    errors: tuple[str, ...] = ()
+    """Those of `steps` that have failed or were skipped."""
+    earlier: tuple[StoredFailure, ...] = ()
+
+    @property
+    def has_only_errors(self) -> bool:
+        return len(self.errors) == self.next_step > 0
+
+    @property
+    def account(self) -> str:
+        """The message of an ended run, with every step if it gave up, and otherwise with those that have failed."""
+        return "; ".join((self.sentence, *(self.steps if self.end is Verdict.GIVE_UP else self.errors)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,5 +148,10 @@ def run_to_open(runs: Mapping[tuple[str, str], IndexedRun], run_id: tuple[str, s
     if previous.run.end is None:
         return None
     run = previous.run
-    fix = StoredFix(run.identity, run.alert, run.arrived_wall_s, run.next_step, run.approved_by, run.sentence, run.is_unconfirmed)
-    return replace(new_run, past=run.past, replaces=fix if run.end is Verdict.HELPED else None), previous.index
+    fix = StoredFix(
+        run.identity, run.alert, run.arrived_wall_s, run.next_step, run.approved_by, run.sentence, run.is_unconfirmed, run.errors
+    )
+    has_failed = bool(run.steps) and (run.end is Verdict.GIVE_UP or run.has_only_errors)
+    earlier = (StoredFailure(run.identity, run.arrived_wall_s, run.account), *run.earlier) if has_failed else run.earlier
+    replaces = fix if run.end is Verdict.HELPED and not new_run.is_fetched else None
+    return replace(new_run, past=run.past, replaces=replaces, earlier=earlier[:MAX_EARLIER_FAILURES]), previous.index

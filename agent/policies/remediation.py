@@ -93,6 +93,8 @@ class Run:
     """When `delay_reason` last applied. The time limits count from then."""
     alert_missing_since: Instant | None = None
     """Since when the Alertmanagers have responded without the alert."""
+    has_only_errors: bool = False
+    """Whether every step so far has failed or was skipped, so that the run cannot be the cause of a recovery."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -293,6 +295,11 @@ def _obstacle(case: RemediationInput) -> str:
 
 ROWS: tuple[Row, ...] = (
     Row(Verdict.OVER, lambda c: _is_first_step(c) and c.has_resolved, lambda _: "the alert has resolved"),
+    Row(
+        Verdict.OVER,
+        lambda c: c.run.has_only_errors and (c.has_recovered or (c.has_resolved and not c.spec.confirm)),
+        lambda _: "the problem has ended, but no step succeeded",
+    ),
     Row(Verdict.HELPED, lambda c: c.has_resolved and c.has_recovered, lambda _: "the alert has resolved"),
     # A restart can end an alert without repairing anything.
     Row(Verdict.HELPED, lambda c: c.has_resolved and not c.spec.confirm, lambda _: "the alert is gone, but no check confirms a repair"),
@@ -304,7 +311,13 @@ ROWS: tuple[Row, ...] = (
         lambda c: c.evidence.is_active is False and not c.has_resolved,
         lambda _: "the alert is gone; waiting to see whether Alertmanager has only restarted",
     ),
-    Row(Verdict.GIVE_UP, lambda c: c.run.next_step not in range(c.spec.steps), lambda _: "no step fixed the problem"),
+    # One failed query says nothing about the alert, which may have resolved or been silenced.
+    Row(Verdict.WAIT, lambda c: c.evidence.is_active is None and not _has_expired(c), _obstacle),
+    Row(
+        Verdict.GIVE_UP,
+        lambda c: c.run.next_step not in range(c.spec.steps) and c.evidence.is_active is not None,
+        lambda _: "no step fixed the problem",
+    ),
     Row(
         Verdict.GIVE_UP,
         lambda c: _is_first_step(c) and not c.has_recovered and len(c.recent_runs(c.spec.budget, only_this=True)) >= c.spec.budget.runs,

@@ -33,6 +33,8 @@ RECORD_TIMEOUT_S = 3.0
 """Kept short, because Alertmanager resends a webhook that is not answered in time. The other Alertmanager of a pair sends it too."""
 RUNS_PER_TRANSACTION = 50
 """The most runs that are written in one transaction."""
+LATE_WEBHOOK_S = 600.0
+"""For so long after an agent has fetched an alert, a webhook for it starts no second run. The agents fetch one that fires anew, too."""
 MAX_IGNORED_EVENTS = 10
 """The most events about ignored alerts that are recorded for one webhook."""
 
@@ -74,6 +76,9 @@ class AlertIntake:
         existing = parse_runs(await self._coordinator.read(KEY_PREFIX, RECORD_TIMEOUT_S))
         missing: dict[tuple[str, str], Operation] = {}
         for run_key, alert in triggered.items():
+            previous = existing[run_key].run if run_key in existing else None
+            if previous is not None and previous.is_fetched and abs(self._clock.wall_s() - previous.arrived_wall_s) < LATE_WEBHOOK_S:
+                continue
             new_run = run_to_open(existing, run_key, StoredRun(self._clock.nonce(), alert, self._clock.wall_s()))
             if new_run is not None:
                 missing[run_key] = write_operation(*run_key, *new_run)

@@ -17,7 +17,7 @@ from agent.operations.groups import GroupOperations
 from agent.policies.alert_matching import MatchedAlerts
 from agent.policies.alert_message import AlertMessage
 from agent.remediation.intake import AlertIntake
-from agent.reporting.remediation_status import remediation_statuses
+from agent.reporting.remediation_status import REMOVED, remediation_statuses
 from agent.reporting.status import RemediationsStatus, RemediationStatus
 from agent.toolkit.background_import import import_in_thread
 from agent.toolkit.errors import CoordinationRefused
@@ -36,10 +36,12 @@ class Remediations:
         self._remediator_args = (context, groups, silences)
         self.intake = AlertIntake(context.clock, context.coordinator, context.audit)
         self._remediator: Remediator | None = None
+        self._names: frozenset[str] = frozenset()
 
     async def reconfigure(self, configuration: Configuration) -> None:
         """Apply a new configuration, and start the remediator if this is the first one with remediations."""
         self.intake.reconfigure(configuration)
+        self._names = frozenset(configuration.remediations)
         if self._remediator is None and configuration.remediations:
             await import_in_thread("agent.remediation.remediator")
             from agent.remediation.remediator import Remediator  # noqa: PLC0415 - see above
@@ -54,7 +56,7 @@ class Remediations:
 
     async def runs(self) -> tuple[RemediationStatus, ...]:
         """Return the newest run of each remediation on each node. Raises CoordinationError."""
-        return remediation_statuses(parse_runs(await self._context.coordinator.read(KEY_PREFIX, TIMEOUT_S)))
+        return remediation_statuses(parse_runs(await self._context.coordinator.read(KEY_PREFIX, TIMEOUT_S)), self._names)
 
     @property
     def status(self) -> RemediationsStatus | None:
@@ -86,6 +88,8 @@ class Remediations:
         if match is None:
             raise CoordinationRefused(f"run {identity} does not exist or has been replaced")
         run_key, stored = match
+        if run_key[0] not in self._names:
+            raise CoordinationRefused(f"the run is not waiting for approval ({REMOVED})")
         if stored.run.end is not None or not stored.run.is_asking:
             raise CoordinationRefused(f"the run is not waiting for approval ({stored.run.sentence or 'it continues automatically'})")
         approved = replace(stored.run, is_asking=False, approved_by=operator, sentence=f"approved by {operator}")

@@ -1,5 +1,7 @@
 """Advances remediation runs. Every node evaluates all runs, and the node that is responsible for a step executes it.
 
+Every node also fetches the open alerts, at least once in each period of its watch, and opens the runs that no webhook has opened.
+
 Right before each step, the Alertmanagers are queried again and the current check results of all nodes are used. A node records a step under
 a shared key before it starts it. So two nodes never start steps at the same moment, and a started step counts even if its outcome is
 unknown. No step starts while the coordinator is unavailable.
@@ -30,6 +32,7 @@ from agent.coordination.remediation_runs import (
     StoredRun,
     parse_pause,
     parse_runs,
+    run_to_open,
     write_operation,
 )
 from agent.coordination.watch import Then, watch
@@ -56,7 +59,7 @@ from agent.policies.remediation import (
 from agent.policies.step_assignment import StepAssignment, assign_step
 from agent.remediation.intake import match_alerts_cooperatively
 from agent.remediation.steps import execute_step
-from agent.reporting.remediation_status import remediations_status
+from agent.reporting.remediation_status import REMOVED, remediations_status
 from agent.reporting.status import RemediationsStatus
 from agent.toolkit.errors import CoordinationError, QuorateError
 from agent.toolkit.instant import Instant, observer_elapsed_s
@@ -68,6 +71,8 @@ from checks.base import Status
 
 POLL_INTERVAL_S = 2.0
 """Interval between evaluations while a run is open."""
+REPEAT_S = 4 * 3600.0
+"""An alert that keeps firing gets another run after this time, as with Alertmanager's default repeat_interval."""
 TIMEOUT_S = 5.0
 RETRY_DELAY_S = 1.0
 WRITE_RETRY_TIMEOUT_S = 60.0
@@ -106,8 +111,10 @@ class Remediator:
         """Both by the identity of a run, as in `Run`."""
         self._held: set[str] = set()
         """The runs that this node has reported as held."""
-        self._reviewed: dict[RunKey, str] = {}
-        """The dry runs whose alerts had stopped firing when the mode changed."""
+        self._cleared: set[str] = set()
+        """The ended runs whose alert this node has since seen to be gone. If it fires again, that is a new problem."""
+        self._removed: set[str] = set()
+        """The remediations that a reload has removed. One that this node has never had may just have been added on the others."""
         self._steps: dict[RunKey, asyncio.Task[None]] = {}
         self._loop_task: asyncio.Task[None] | None = None
 
@@ -115,6 +122,7 @@ class Remediator:
 
     def reconfigure(self, configuration: Configuration) -> None:
         """Apply a new configuration, and start the evaluation loop if it has remediations."""
+        self._removed = {*self._removed, *self._remediations} - configuration.remediations.keys()
         self._remediations = configuration.remediations
         self._specs = {spec.name: spec for spec in remediation_specs(configuration)}
         self._limits = limits_of(configuration)
@@ -149,23 +157,22 @@ class Remediator:
         """Advance the runs that this node is responsible for, and return whether any run is open."""
         runs = parse_runs(snapshot)
         pause = parse_pause(snapshot)
-        self.status = replace(remediations_status(runs, pause), is_disconnected=self.status.is_disconnected)
+        self.status = replace(remediations_status(runs, pause, self._specs), is_disconnected=self.status.is_disconnected)
         self._record_first_seen(runs)
         await self._prune_past_runs(runs)
-        await self._reopen_runs(runs)
-        open_runs = {run_key: stored for run_key, stored in runs.items() if stored.run.end is None and run_key[0] in self._specs}
-        if not open_runs:
-            return False
+        matched = await self._match_open_alerts() if self._specs else None
+        if matched is not None:
+            await self._open_runs(runs, *matched)
         reachable = self._context.results.reachable_nodes()
-        matched = await self._match_open_alerts() if any(not stored.run.taken_by for stored in open_runs.values()) else None
+        open_runs = {key: stored for key, stored in runs.items() if stored.run.end is None and key[0] in {*self._specs, *self._removed}}
         for run_key, stored in open_runs.items():
-            if run_key[0] not in self._remediations:  # the configuration was reloaded meanwhile
-                continue
-            if stored.run.taken_by:
+            if run_key[0] in self._removed:
+                await self._store_end(run_key, stored, replace(stored.run, end=Verdict.OVER, sentence=REMOVED, taken_by=""))
+            elif stored.run.taken_by:
                 await self._recover_lost_step(run_key, stored, reachable)
             else:
                 await self._advance_run(run_key, stored, runs, reachable, matched, snapshot)
-        return True
+        return bool(open_runs)
 
     def _record_first_seen(self, runs: Mapping[RunKey, IndexedRun]) -> None:
         now = self._context.clock.now()
@@ -174,6 +181,7 @@ class Remediator:
         self._delayed_at = {key: instant for key, instant in self._delayed_at.items() if key in keys}
         self._alert_missing_since = {key: instant for key, instant in self._alert_missing_since.items() if key in keys}
         self._held &= keys
+        self._cleared &= keys
 
     def _is_recent(self, identity: str) -> bool:
         """Return whether the run took its first step less than `valid_for` ago."""
@@ -194,38 +202,38 @@ class Remediator:
             if remaining != stored.run.past and stored.run.end is not None:
                 await self._write(run_key, replace(stored.run, past=remaining), stored.index)
 
-    def _may_reopen(self, run_key: RunKey, runs: Mapping[RunKey, IndexedRun]) -> bool:
-        """Return whether the run was a dry run and the mode has changed, or has just helped and its checks fail again."""
+    def _is_due_again(self, run_key: RunKey, runs: Mapping[RunKey, IndexedRun]) -> bool:
+        """Return whether an alert that fires needs another run after the one that has ended.
+
+        It does if it has been gone or is old, if that was a dry run and the mode has changed, or if the checks fail again after a recovery.
+        Only the node that ended the run judges the last two, so that nodes with different files do not start and end runs in a loop.
+        """
         run = runs[run_key].run
         spec = self._specs[run_key[0]]
-        if run.end is Verdict.DRY_RUN:
-            return spec.mode is not Mode.DRY_RUN and self._reviewed.get(run_key) != run.identity
-        if run.end is not Verdict.HELPED or not spec.confirm or not self._is_recent(run.identity):
+        reachable = self._context.results.reachable_nodes()
+        if run.identity in self._cleared or observer_elapsed_s(self.first_seen[run.identity], self._context.clock.now()) >= REPEAT_S:
+            return True
+        if self._assignment(run_key, run, reachable).node != self._context.node:
             return False
-        return not self._decision_input(run_key, runs[run_key], runs, self._context.results.reachable_nodes(), None).unconfirmed
+        if run.end is Verdict.DRY_RUN:
+            return spec.mode is not Mode.DRY_RUN
+        if run.end is Verdict.GIVE_UP or not spec.confirm or not self._is_recent(run.identity):
+            return False
+        return not self._decision_input(run_key, runs[run_key], runs, reachable, None).unconfirmed
 
-    async def _reopen_runs(self, runs: Mapping[RunKey, IndexedRun]) -> None:
-        """Start another run for an alert that is still firing, because Alertmanager would resend it only after its repeat_interval.
-
-        Only the node that ended the run does this, so that nodes with different configuration files do not start and end runs in a loop.
-        """
-        due = {
-            run_key: stored
-            for run_key, stored in runs.items()
-            if run_key[0] in self._specs
-            and self._may_reopen(run_key, runs)
-            and self._assignment(run_key, stored.run, self._context.results.reachable_nodes()).node == self._context.node
-        }
-        if not due or (matched := await self._match_open_alerts()) is None:
-            return
-        for (name, node), stored in due.items():
-            if (alert := matched[0].wanted.get((name, node))) is None:
-                self._reviewed[name, node] = stored.run.identity
+    async def _open_runs(self, runs: Mapping[RunKey, IndexedRun], firing: MatchedAlerts, suppressed: MatchedAlerts) -> None:
+        """Open the runs that the firing alerts need. A webhook or another node that does the same fails the comparison of the index."""
+        if not self._alertmanager_failures:
+            ended = (key for key, stored in runs.items() if stored.run.end is not None and key[0] in self._specs)
+            self._cleared |= {runs[key].run.identity for key in ended if key not in firing.wanted and key not in suppressed.wanted}
+        for (name, node), alert in firing.wanted.items():
+            new_run = StoredRun(self._context.clock.nonce(), alert, self._context.clock.wall_s(), is_fetched=True)
+            opening = run_to_open(runs, (name, node), new_run)
+            if opening is None or name not in self._specs or (name, node) in suppressed.wanted:
                 continue
-            run = StoredRun(self._context.clock.nonce(), alert, self._context.clock.wall_s(), past=stored.run.past)
-            if await self._write((name, node), run, stored.index):
-                sentence = f"alert {alert} is still firing after the last run, and triggered remediation {name} for {node}"
-                self._record_event(EventKind.REMEDIATION_CALLED, (name, node), sentence, run)
+            if ((name, node) not in runs or self._is_due_again((name, node), runs)) and await self._write((name, node), *opening):
+                sentence = f"alert {alert} is firing, and triggered remediation {name} for {node}"
+                self._record_event(EventKind.REMEDIATION_CALLED, (name, node), sentence, new_run)
 
     def _next_step(self, run_key: RunKey, run: StoredRun) -> Step | None:
         steps = self._remediations[run_key[0]].steps
@@ -263,7 +271,9 @@ class Remediator:
             executor not in reachable and self._context.node == min(reachable)
         )
         if is_lost:
-            await self._write(run_key, _after_step(stored.run, f"the outcome of the step that {executor} started is unknown"), stored.index)
+            action = action_of(self._next_step(run_key, stored.run))
+            unknown = _after_step(stored.run, action, f"the outcome of the step that {executor} started is unknown")
+            await self._write(run_key, unknown, stored.index)
 
     async def _advance_run(
         self,
@@ -311,7 +321,7 @@ class Remediator:
             self._delayed_at[identity] = case.now
         if case.evidence.is_active is False:
             self._alert_missing_since.setdefault(identity, case.now)
-        else:
+        elif case.evidence.is_active:
             self._alert_missing_since.pop(identity, None)
 
     def _decision_input(
@@ -367,6 +377,7 @@ class Remediator:
             bool(run.approved_by),
             self._delayed_at.get(run.identity),
             self._alert_missing_since.get(run.identity),
+            run.has_only_errors,
         )
         return RemediationInput(self._specs[name], self._limits, state, evidence, self._context.clock.now())
 
@@ -388,7 +399,7 @@ class Remediator:
     async def _skip_step(self, run_key: RunKey, stored: IndexedRun, reason: str) -> None:
         run = stored.run
         action = action_of(self._next_step(run_key, run))
-        if await self._write(run_key, _after_step(run, f"step skipped because {reason}"), stored.index):
+        if await self._write(run_key, _after_step(run, action, f"step skipped because {reason}", has_failed=True), stored.index):
             self._record_event(EventKind.REMEDIATION_STEP, run_key, f"did not {action} because {reason} (alert {run.alert})", run)
 
     async def _start_step(self, run_key: RunKey, stored: IndexedRun, snapshot: Snapshot, reason: str) -> None:
@@ -416,8 +427,11 @@ class Remediator:
     async def _execute_step(self, run_key: RunKey, stored: IndexedRun, step: Step, reason: str) -> None:
         run = stored.run
         started_at = self._context.clock.now()
+        action = action_of(step)
+        has_failed = True
         try:
             message = await execute_step(step, run_key[1], self._groups.switch_over)
+            has_failed = False
         except (ActionError, QuorateError) as error:
             message = f"the step failed: {error}"
         except Exception:
@@ -427,9 +441,10 @@ class Remediator:
         self._record_event(
             EventKind.REMEDIATION_STEP, run_key, f"{message} (alert {run.alert})", run, step=run.next_step + 1, why=reason, took_s=took_s
         )
+        done = _after_step(run, action, message, has_failed=has_failed)
         with contextlib.suppress(CoordinationError):
             polling = Polling(WRITE_RETRY_TIMEOUT_S, RETRY_DELAY_S)
-            await polling.retry(lambda: self._write(run_key, _after_step(run, message), stored.index), CoordinationError)
+            await polling.retry(lambda: self._write(run_key, done, stored.index), CoordinationError)
 
     async def _end_run(self, run_key: RunKey, stored: IndexedRun, verdict: Verdict, sentence: str, case: RemediationInput) -> None:
         is_fixed = case.has_recovered or not case.spec.confirm
@@ -438,17 +453,19 @@ class Remediator:
             replace(past_run, helped=HELPED_BY_VERDICT.get(verdict)) if past_run.identity == run.identity else past_run
             for past_run in run.past
         )
-        ended = replace(run, end=verdict, sentence=sentence[:MAX_MESSAGE_LENGTH], past=past, waiting_for="", replaces=None)
+        ended = replace(run, end=verdict, sentence=sentence[:MAX_MESSAGE_LENGTH], past=past)
         ended = replace(ended, is_unconfirmed=verdict is Verdict.HELPED and not case.spec.confirm)
+        kept = None
         if verdict is Verdict.OVER and is_fixed and run.replaces is not None and self._is_recent(run.replaces.identity):
-            ended = StoredRun(**asdict(run.replaces), end=Verdict.HELPED, past=past)
-        if await self._write(run_key, ended, stored.index):
+            kept = StoredRun(**asdict(run.replaces), end=Verdict.HELPED, past=past, earlier=run.earlier)
+        await self._store_end(run_key, stored, ended, kept)
+
+    async def _store_end(self, run_key: RunKey, stored: IndexedRun, ended: StoredRun, kept: StoredRun | None = None) -> None:
+        """Record the end of a run. `kept` is stored in its place."""
+        if await self._write(run_key, kept or replace(ended, waiting_for="", replaces=None), stored.index):
+            sentence = f"remediation {run_key[0]} for {run_key[1]} (alert {ended.alert}) ended: {ended.account}"
             self._record_event(
-                EventKind.REMEDIATION_ENDED,
-                run_key,
-                f"remediation {run_key[0]} for {run_key[1]} (alert {run.alert}) ended: {sentence}",
-                run,
-                outcome=verdict.value,
+                EventKind.REMEDIATION_ENDED, run_key, sentence, ended, outcome=str(ended.end), failed_steps=len(ended.errors)
             )
 
     async def _write(self, run_key: RunKey, run: StoredRun, index: int) -> bool:
@@ -476,5 +493,7 @@ def _began_key(identity: str) -> str:
     return f"{identity} began"
 
 
-def _after_step(run: StoredRun, sentence: str) -> StoredRun:
+def _after_step(run: StoredRun, action: str, sentence: str, *, has_failed: bool = False) -> StoredRun:
+    line = f"step {run.next_step + 1} ({action}): {sentence}"[:MAX_MESSAGE_LENGTH]
+    run = replace(run, steps=(*run.steps, line), errors=(*run.errors, line) if has_failed else run.errors)
     return replace(run, next_step=run.next_step + 1, taken_by="", waiting_for="", sentence=sentence[:MAX_MESSAGE_LENGTH])

@@ -329,6 +329,8 @@ class MemberStatus:
     """Its server is shutting down, and serves no new client."""
     switchover_obstacle: str = ""
     """Why a switchover to this standby would delay clients or lose a logical slot."""
+    is_slow_to_start: bool = False
+    """Its server has been starting for longer than that usually takes after a reboot."""
 
     @property
     def is_kept_read_only(self) -> bool:
@@ -464,6 +466,8 @@ class WritesStatus:
     """Why `node` does not accept writes."""
     cause: str = ""
     """A RefusalCause if `node` is a running primary that rejects or blocks writes; else empty."""
+    is_awaited: bool = False
+    """The group is new, and still has time to accept its first write. That is no outage."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -619,6 +623,15 @@ class WatchdogStatus:
 
 
 @dataclass(frozen=True, slots=True)
+class EarlierRun:
+    """A remediation run that took a step and failed, before the latest one."""
+
+    identity: str
+    arrived_wall_s: float
+    sentence: str
+
+
+@dataclass(frozen=True, slots=True)
 class RemediationStatus:
     """One remediation run. `state`: open, asks (waiting for approval), acting on NODE, helped, not needed, gave up, dry run."""
 
@@ -634,12 +647,15 @@ class RemediationStatus:
     approved_by: str = ""
     is_unconfirmed: bool = False
     """The state is `helped` only because the alert is gone."""
+    failed_steps: int = 0
+    """How many of `steps_taken` have failed or were skipped. Once the run has ended, `sentence` has their errors."""
+    earlier: tuple[EarlierRun, ...] = ()
 
     @property
     def label(self) -> str:
         """The display text for `state`."""
         labels = {"open": "pending", "asks": "approval needed", "helped": "ended" if self.is_unconfirmed else "fixed"}
-        return labels.get(self.state, self.state)
+        return "step failed" if self.state == "not needed" and self.failed_steps else labels.get(self.state, self.state)
 
 
 @dataclass(frozen=True, slots=True)

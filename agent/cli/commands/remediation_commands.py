@@ -46,6 +46,9 @@ def list_runs(*, options: ClientOptions) -> None:
             echo(format_run(run, SystemClock().wall_s()))
             if run.state == "asks":
                 _print_steps(configuration, run)
+            for earlier in run.earlier:
+                elapsed = format_elapsed(SystemClock().wall_s() - earlier.arrived_wall_s)
+                echo(f"  earlier run {earlier.identity} ({elapsed} ago): {earlier.sentence}")
 
 
 def _runs(client: ApiClient) -> tuple[RemediationStatus, ...]:

@@ -32,11 +32,13 @@ export function showRemediations(runs, wall_s) {
 }
 
 function line(run) {
-  const level = ENDED[run.state] ?? "fair";
+  const hasFailed = run.state === "not needed" && run.failed_steps;
+  const level = hasFailed ? "fair" : ENDED[run.state] ?? "fair";
   const approver = run.approved_by ? element("span", `approved by ${run.approved_by}`, "small") : null;
-  const state = element("span", run.is_unconfirmed ? "ended" : LABELS[run.state] ?? run.state, level);
+  const state = element("span", hasFailed ? "step failed" : run.is_unconfirmed ? "ended" : LABELS[run.state] ?? run.state, level);
   return within(
     "li", null, symbol(level), element("strong", `${run.remediation} on ${run.node}`), state,
     element("span", `${run.alert}, ${run.when}`, "small"), element("span", run.sentence, "small"), approver,
+    ...(run.earlier ?? []).map((earlier) => element("span", `earlier run: ${earlier.sentence}`, "small")),
   );
 }

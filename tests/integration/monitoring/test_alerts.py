@@ -7,6 +7,7 @@ import re
 import signal
 import subprocess
 import sys
+import time
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -20,6 +21,7 @@ import yaml
 from agent.configuration.sections.remediations import Alerts
 from agent.coordination.local.coordinator import LocalCoordinator
 from agent.coordination.remediation_runs import KEY_PREFIX, StoredRun, parse_runs
+from agent.coordination.watch import WAIT_TIMEOUT_S
 from agent.demo import client
 from agent.demo.supervisor import Program, Supervisor
 from agent.demo.throwaway_postgres import free_port
@@ -182,15 +184,34 @@ class Deployment:
         file = self.directory / "steps"
         return file.read_text().split() if file.exists() else []
 
+    async def fetches(self, times: int) -> None:
+        """Wait until each agent could have fetched the alerts this often."""
+        due_s = time.monotonic() + times * WAIT_TIMEOUT_S
+        await eventually_async(lambda: time.monotonic() > due_s)
+
+    def opened_runs(self) -> int:
+        return sum(self.log_of(node).count('"remediation.called"') for node in NODES)
+
+    async def send_webhook(self) -> None:
+        body = {"version": "4", "alerts": [{"status": "firing", "labels": {"alertname": "JobDown"}}]}
+        async with aiohttp.request("POST", f"http://{self.api['n1']}/api/v1/alerts", json=body, raise_for_status=True):
+            pass
+
+    def command(self, *arguments: str) -> subprocess.CompletedProcess[str]:
+        command = [sys.executable, "-m", "agent", *arguments, "--config", str(self.directory / "quorate.yaml"), "--node", "n1"]
+        return subprocess.run(command, check=False, capture_output=True, text=True, timeout=READY_TIMEOUT_S)
+
     def log_of(self, node: str) -> str:
         return (self.directory / f"{node}.log").read_text()
 
 
 @asynccontextmanager
-async def running_deployment(directory: Path, *, fires: bool = True, **remediation: object) -> AsyncIterator[Deployment]:
+async def running_deployment(
+    directory: Path, *, fires: bool = True, has_webhook: bool = True, **remediation: object
+) -> AsyncIterator[Deployment]:
     """Run a deployment with a two-step remediation whose second step fixes the fault.
 
-    `remediation` overrides its settings. With `fires`, the alert is firing from the start.
+    `remediation` overrides its settings. With `fires`, the alert is firing from the start. Without `has_webhook`, the receiver is wrong.
     """
     api = {node: f"127.0.0.1:{free_port()}" for node in NODES}
     first = f"echo one >> {directory}/steps"
@@ -223,7 +244,7 @@ async def running_deployment(directory: Path, *, fires: bool = True, **remediati
         try:
             for address in api.values():
                 await eventually_async(partial(client.fetch_status, address), READY_TIMEOUT_S, "the agents answer")
-            alertmanager.start(f"http://{api['n1']}/api/v1/alerts")
+            alertmanager.start(f"http://{api['n1']}/api/v1/{'alerts' if has_webhook else 'misspelt'}")
             if fires:
                 alertmanager.post_alert({"alertname": "JobDown"})
             yield deployment
@@ -258,6 +279,74 @@ async def test_dry_run_reports_the_step_without_running_it(tmp_path: Path) -> No
         assert run is not None
         assert (run.end, run.sentence, run.past) == (Verdict.DRY_RUN, "would run /bin/sh now, but the mode is dry_run", ())
         assert deployment.steps == []
+
+
+async def test_alert_is_remediated_although_its_webhook_fails(tmp_path: Path) -> None:
+    async with running_deployment(tmp_path, has_webhook=False) as deployment:
+        run = await eventually_async(deployment.finished_run, READY_TIMEOUT_S)
+        assert (run.end, deployment.steps, deployment.opened_runs()) == (Verdict.HELPED, ["one", "two"], 1)
+
+
+async def test_alert_gets_one_run_each_time_it_fires_whichever_way_it_arrives(tmp_path: Path) -> None:
+    async with running_deployment(tmp_path, has_webhook=False, mode="dry_run") as deployment:
+        await eventually_async(deployment.finished_run, READY_TIMEOUT_S)
+        await deployment.send_webhook()
+        await deployment.fetches(2)
+        assert deployment.opened_runs() == 1
+        deployment.alertmanager.post_alert({"alertname": "JobDown"}, is_resolved=True)
+        await deployment.fetches(2)
+        deployment.alertmanager.post_alert({"alertname": "JobDown"})
+        await eventually_async(lambda: deployment.opened_runs() == 2)
+
+
+async def test_silenced_and_inhibited_alerts_open_no_run(tmp_path: Path) -> None:
+    inhibition = {"source_matchers": ["alertname=Work"], "target_matchers": ["alertname=JobSlow"]}
+    file = tmp_path / "alertmanager.yml"
+    file.write_text(json.dumps({"route": {"receiver": "none"}, "receivers": [{"name": "none"}], "inhibit_rules": [inhibition]}))
+    async with running_deployment(tmp_path, fires=False, matchers=["alertname=~JobDown|JobSlow"]) as deployment:
+        alertmanager = deployment.alertmanager
+        alertmanager.kill()
+        alertmanager.start_with(file)
+        alertmanager.silence("JobDown")
+        for name in ("Work", "JobDown", "JobSlow"):
+            alertmanager.post_alert({"alertname": name})
+        await deployment.fetches(2)
+        assert await deployment.runs() == []
+        for name in ("JobDown", "Work"):
+            alertmanager.post_alert({"alertname": name}, is_resolved=True)
+        await eventually_async(lambda: deployment.steps)
+
+
+FAILING_STEP = {"command": {"run": ["/bin/sh", "-c", "echo no such unit >&2; exit 3"]}}
+
+
+async def test_failed_step_gets_no_credit_and_its_error_outlasts_the_next_run(tmp_path: Path) -> None:
+    async def has_ended_as(verdict: Verdict) -> bool:
+        return [run.end for run in await deployment.runs()] == [verdict]
+
+    async with running_deployment(tmp_path, steps=[FAILING_STEP], cooldown="1s", settle="15s") as deployment:
+        await deployment.waits_for("take effect")
+        (tmp_path / "healthy").touch()
+        assert (await eventually_async(deployment.finished_run)).end is Verdict.OVER
+        assert re.search(r"step failed: .*no step succeeded.*no such unit", deployment.command("remediation", "list").stdout)
+        (tmp_path / "healthy").unlink()
+        await eventually_async(partial(has_ended_as, Verdict.GIVE_UP))
+        latest, earlier = deployment.command("remediation", "list").stdout.splitlines()
+        assert re.search(r"gave up: no step fixed the problem; step 1 \(run /bin/sh\).*no such unit", latest)
+        assert re.search(r"earlier.*no step succeeded.*no such unit", earlier)
+
+
+async def test_run_ends_with_its_remediation(tmp_path: Path) -> None:
+    async with running_deployment(tmp_path, mode="ask") as deployment:
+        await deployment.waits_for("approval")
+        (run,) = await deployment.runs()
+        tree = yaml.safe_load((tmp_path / "quorate.yaml").read_text())
+        del tree["remediations"]
+        (tmp_path / "quorate.yaml").write_text(yaml.safe_dump(tree))
+        assert all(deployment.supervisor.send_signal(node, signal.SIGHUP) for node in NODES)
+        await eventually_async(deployment.finished_run, READY_TIMEOUT_S)
+        refusal = deployment.command("remediation", "approve", run.identity)
+        assert (refusal.returncode, "no longer configured" in refusal.stderr) == (1, True)
 
 
 async def test_run_outlasts_a_silence_and_a_restart_of_alertmanager(tmp_path: Path) -> None:
@@ -306,11 +395,9 @@ async def test_relapse_needs_no_webhook_and_a_late_webhook_does_not_replace_the_
         fixed = await eventually_async(deployment.finished_run)
         assert (fixed.end, deployment.steps) == (Verdict.HELPED, ["fix", "fix"])
 
-        labels = {"alertname": "JobDown"}
-        deployment.alertmanager.post_alert(labels, is_resolved=True)
-        late = {"version": "4", "alerts": [{"status": "firing", "labels": labels}]}
-        async with aiohttp.request("POST", f"http://{deployment.api['n1']}/api/v1/alerts", json=late, raise_for_status=True):
-            assert await eventually_async(deployment.finished_run) == fixed
+        deployment.alertmanager.post_alert({"alertname": "JobDown"}, is_resolved=True)
+        await deployment.send_webhook()
+        assert await eventually_async(deployment.finished_run) == fixed
 
 
 async def test_unreachable_host_is_power_cycled_by_another_node(tmp_path: Path) -> None:

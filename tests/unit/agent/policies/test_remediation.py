@@ -71,6 +71,23 @@ def test_remediation_starts_when_every_condition_is_met() -> None:
         (with_run(next_step=1, step_ended_at=NOW.after(-9000), delayed_at=NOW.after(-2)), Verdict.BEGIN, ""),
         (with_evidence(unhealthy={}, alert_only=frozenset({"shop"})), Verdict.WAIT, "no level"),
         (with_evidence(is_active=None), Verdict.WAIT, "no Alertmanager"),
+        (with_evidence(is_active=None, past_runs=tuple(past_run(20000 + n) for n in range(3))), Verdict.WAIT, "no Alertmanager"),
+        *(
+            (
+                replace(with_evidence(is_active=None), run=replace(RUN, next_step=2, step_ended_at=NOW.after(-ago_s))),
+                verdict,
+                "no Alertmanager",
+            )
+            for ago_s, verdict in ((100, Verdict.WAIT), (700, Verdict.GIVE_UP))
+        ),
+        (
+            replace(
+                with_evidence(unhealthy={}, passing={"shop": frozenset({"pg1"})}),
+                run=replace(RUN, next_step=1, step_ended_at=NOW.after(-100), has_only_errors=True),
+            ),
+            Verdict.OVER,
+            "no step succeeded",
+        ),
         (with_evidence(unhealthy={"shop": frozenset({"pg1"})}), Verdict.WAIT, "confirm that shop"),
         (with_evidence(healthy=frozenset()), Verdict.WAIT, "spare is not healthy"),
         (with_evidence(busy_reason="main is paused"), Verdict.WAIT, "main is paused"),
@@ -122,7 +139,7 @@ def test_without_confirming_checks_a_run_claims_only_that_the_alert_is_gone() ->
     run = replace(RUN, next_step=1, step_ended_at=NOW.after(-200), alert_missing_since=NOW.after(-181))
     verdict, sentence = evaluate(replace(with_evidence(is_active=False), spec=replace(SPEC, confirm={}), run=run))
     ended = StoredRun("r1", "Down", 0.0, end=verdict, sentence=sentence, is_unconfirmed=True)
-    (status,) = remediation_statuses({("shop", "edge1"): IndexedRun(ended, 1)})
+    (status,) = remediation_statuses({("shop", "edge1"): IndexedRun(ended, 1)}, {"shop"})
     assert status.state == "helped"
     assert format_run(status, 5.0) == "r1  shop on edge1 (alert Down, 5 s ago), ended: the alert is gone, but no check confirms a repair"
 

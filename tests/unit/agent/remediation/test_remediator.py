@@ -22,6 +22,7 @@ from agent.coordination.remediation_runs import (
     StoredPause,
     StoredRun,
     parse_runs,
+    run_key,
     write_operation,
 )
 from agent.coordination.values import encode
@@ -34,7 +35,7 @@ from agent.monitoring.silences import Silences
 from agent.operations.groups import GroupOperations
 from agent.policies.remediation import RESEND_S, Verdict
 from agent.remediation.remediations import Remediations
-from agent.remediation.remediator import Remediator
+from agent.remediation.remediator import REPEAT_S, Remediator
 from agent.reporting.events import EventLog
 from checks.base import Result, Status
 from tests.polling import eventually_async, holds_async
@@ -71,8 +72,8 @@ class RemediatingNode:
     def reload(self, mode: str) -> None:
         self.remediator.reconfigure(parse(self.text.replace("mode: dry_run", f"mode: {mode}"), "f", {}))
 
-    async def write(self, name: str, run: StoredRun) -> None:
-        await self.store.transact((write_operation(name, "n1", run, 0),), 5)
+    async def write(self, name: str, run: StoredRun, node: str = "n1") -> None:
+        await self.store.transact((Operation(Verb.SET, run_key(name, node), value=encode(run)),), 5)
 
     async def run(self, name: str) -> StoredRun:
         return parse_runs(await self.store.read(KEY_PREFIX, 5))[name, "n1"].run
@@ -96,6 +97,8 @@ async def remediating_node(directory: Path, step: str, mode: str = "act", firing
         SubsystemContext("n1", clock, store, results, audit, directory), GroupOperations(clock, store, audit, {}, {}), silences
     )
     agent = RemediatingNode(directory, clock, store, audit, remediator, silences)
+    for name in ("one", "two"):  # or the alert would open runs that the test has not written
+        await agent.write(name, replace(RUN, identity=f"former {name}", end=Verdict.GIVE_UP))
     check = ScriptedCheck()
     check.result = Result(Status.UNHEALTHY, "nobody answers")
     await scheduler.reload([scheduled("job", check)])
@@ -162,7 +165,7 @@ async def test_no_step_starts_while_remediations_are_paused(tmp_path: Path) -> N
 
 async def test_past_runs_outside_every_budget_window_are_pruned(tmp_path: Path) -> None:
     """Otherwise a newly started agent would mistake last year's run for a recent one."""
-    async with remediating_node(tmp_path, "true") as agent:
+    async with remediating_node(tmp_path, "true", firing="Other") as agent:
         await agent.write("one", replace(RUN, end=Verdict.HELPED, past=(StoredPastRun("r0", 0.0, helped=True),)))
         await agent.write("two", replace(RUN, identity="r2", end=Verdict.HELPED))
         await eventually_async(lambda: "r0 began" in agent.remediator.first_seen, 30)
@@ -192,6 +195,15 @@ async def test_leaving_dry_run_acts_on_an_alert_that_is_still_firing(tmp_path: P
         expected = (None, "waiting for approval to run /bin/sh") if firing == "Down" else (Verdict.DRY_RUN, "")
         assert (run.end, run.sentence) == expected
         assert not (tmp_path / "done").exists()
+
+
+async def test_alert_that_keeps_firing_gets_another_run_only_after_hours(tmp_path: Path) -> None:
+    async with remediating_node(tmp_path, "true", "dry_run") as agent:
+        await eventually_async(lambda: "former one" in agent.remediator.first_seen)
+        assert agent.logged(EventKind.REMEDIATION_CALLED) == []
+        agent.clock.shift_s += REPEAT_S
+        await agent.write("three", RUN)  # which wakes the remediator
+        await eventually_async(lambda: len(agent.logged(EventKind.REMEDIATION_ENDED)) == 2)
 
 
 SEPARATE_GROUPS = """\
@@ -229,7 +241,7 @@ async def test_a_stored_run_with_an_unknown_node_or_step_ends_without_acting(tmp
     async with remediating_node(tmp_path, "true") as agent:
         agent.text = agent.text.replace("steps: [", 'steps: [{webhook: {url: "http://127.0.0.1:1/{node}"}}, ')
         agent.reload("act")
-        await agent.store.transact((write_operation("one", node, replace(RUN, next_step=next_step), 0),), 5)
+        await agent.write("one", replace(RUN, next_step=next_step), node)
         await eventually_async(
             lambda: agent.logged(EventKind.REMEDIATION_ENDED) or any(run.sentence for run in agent.remediator.status.open)
         )

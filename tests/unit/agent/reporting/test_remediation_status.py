@@ -17,7 +17,7 @@ def test_open_runs_are_listed_first_then_the_newest() -> None:
         "d": replace(RUN, taken_by="n1", arrived_wall_s=5.0),
         "e": replace(RUN, arrived_wall_s=1.0),
     }
-    statuses = remediation_statuses({(name, "n1"): IndexedRun(run, 1) for name, run in runs.items()})
+    statuses = remediation_statuses({(name, "n1"): IndexedRun(run, 1) for name, run in runs.items()}, runs)
     assert [(status.remediation, status.state) for status in statuses] == [
         ("c", "asks"),
         ("d", "acting on n1"),

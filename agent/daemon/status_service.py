@@ -271,20 +271,19 @@ def complete_status(
     writes = watch.writes
     sites = watch.sites_of(view)
     view = view_for_display(view, now)
-    writes_status = WritesStatus(
-        writes.accepts_writes, writes.node, max(0.0, observer_elapsed_s(writes.since, now)), writes.sentence, _cause(writes, view)
-    )
-    members = tuple(_with_lag(watch, member, view, now) for member in group.members)
+    for_s = max(0.0, observer_elapsed_s(writes.since, now))
+    writes_status = WritesStatus(writes.accepts_writes, writes.node, for_s, writes.sentence, _cause(writes, view), watch.is_awaited(now))
+    members = tuple(_with_times(watch, member, view, now) for member in group.members)
     status = replace(group, members=members, writes=writes_status, heirs=candidates, changed_wall_s=watch.changed_wall_s)
     status = status if sites is None else replace(status, sites=sites.sites(view, now))
     return with_verdict(status if add_site_findings is None else add_site_findings(status), view.node, advice)
 
 
-def _with_lag(watch: GroupWatch, member: MemberStatus, view: View, now: Instant) -> MemberStatus:
+def _with_times(watch: GroupWatch, member: MemberStatus, view: View, now: Instant) -> MemberStatus:
     member_view = view.members.get(member.name)
     if member.role is not Role.STANDBY or member_view is None or not is_fresh(member_view, view.group.renew_s, now):
         return member
-    return replace(member, lag_s=watch.lag.lag_s(member_view.position, now))
+    return replace(member, lag_s=watch.lag.lag_s(member_view.position, now), is_slow_to_start=watch.is_slow_to_start(member.name, now))
 
 
 def _cause(writes: WriteAvailability, view: View) -> str:

@@ -6,6 +6,7 @@ ActionError from a command, or set `ServiceView.error` in the engine's reader.
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 
 from actions.base import ActionAbandoned
@@ -23,6 +24,8 @@ REPORTED_RESOURCES = frozenset({Resource.SERVICE, Resource.SETTINGS, Resource.HO
 RECOVERY_COMMANDS = frozenset(kind.stored_as for kind in (StartService, FollowLeader, RejoinService, PromoteService))
 """Commands whose failure is irrelevant as soon as the service works."""
 RUNNING_STATES = (ServiceState.PRIMARY, ServiceState.STANDBY)
+_SHUTDOWN = re.compile(r"is shutting down|due to administrator command")
+"""How a server that is stopped on purpose refuses a command. It may be the upstream, or be gone before the next poll."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +44,8 @@ def after_command(failure: Failure | None, finished: CommandResult, service: Ser
         return None if failure is not None and failure.command == command.stored_as else failure
     was_cancelled = finished.error is None or isinstance(finished.error, ActionAbandoned)
     has_server_died = service.state is ServiceState.DOWN and bool(service.error) and not isinstance(command, StartService | RejoinService)
-    if was_cancelled or has_server_died or command.resource not in REPORTED_RESOURCES:
+    has_met_shutdown = service.is_stopping or _SHUTDOWN.search(finished.sentence) is not None
+    if was_cancelled or has_server_died or has_met_shutdown or command.resource not in REPORTED_RESOURCES:
         return failure
     return Failure(finished.sentence, now, command.stored_as)
 

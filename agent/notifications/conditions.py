@@ -151,7 +151,7 @@ def _group_conditions(group: GroupStatus, node: str, wall_s: float) -> Iterator[
     if verdict is None or writes is None:
         return
     serves = "accepts writes" if group.engine != "service" else "is serving"
-    has_outage = None if writes.taken is None else not writes.taken
+    has_outage = None if writes.taken is None or writes.is_awaited else not writes.taken
     on_node = f" on {writes.node}" if writes.node else ""
     details = (verdict.level, verdict.sentence, verdict.why, verdict.step)
     if (lost := group.lost_site) is not None:  # a lost site replaces the other two conditions
@@ -303,7 +303,7 @@ def channel_condition(document: StatusDocument, channel: str) -> AlertCondition:
 
 def event_notice(event: Event, node: str) -> Notice | None:
     """Return the notice for an event, or None if the event needs no notification or is already notified as an alert condition."""
-    if event.kind in STATE_EVENTS or event.fields.get("outcome") == Outcome.OVER.value:
+    if event.kind in STATE_EVENTS or (event.fields.get("outcome") == Outcome.OVER.value and not event.fields.get("failed_steps")):
         return None
     subject = event.group or str(event.fields.get("remediation") or node)
     needs_operator = event.kind is EventKind.REMEDIATION_HELD or event.fields.get("outcome") == Outcome.GIVE_UP.value

@@ -30,6 +30,8 @@ if TYPE_CHECKING:
 INCONCLUSIVE_PERIODS = 2.5
 """An unknown state is not passed to the listener until the next probe has ended. If that fails, the outage includes this time."""
 MISSED_RENEWAL_PERIODS = 1.5
+START_S = 600.0
+"""How long a new group may take to accept its first write, and a member's server to start, before that counts as a failure."""
 MAX_UNNOTICED_REBOOT_TTLS = 2.0
 """A longer absence of the leader is noticed before it returns, so older probes have failed for another reason."""
 
@@ -59,6 +61,10 @@ class GroupWatch:
         """The last epoch whose leader has reported that it is the primary."""
         self._is_formed = False
         """Whether the group has served clients. The time before that is not downtime."""
+        self._has_past = last_seen is not None
+        """Whether an earlier agent process has seen a lease, or the lease is old."""
+        self._first_observed_at: Instant | None = None
+        self._starting_since: dict[str, Instant] = {}
         self._leaderless_since: Instant | None = None
         self._sites: SiteWatch | None = None
         self._last_observed: tuple[Instant, LeaseRecord] | None = None
@@ -71,6 +77,7 @@ class GroupWatch:
         view = view_for_display(view, now)
         if record is not None and record.state is LeaseState.HELD:
             self._note_leader(view, record, now, wall_s)
+        self._note_starts(view, now)
         is_promoting = record is not None and record.epoch != self._promoted_epoch
         observation = self._without_lease(observe_writes(view, wait, now, is_promoting=is_promoting), view, now)
         observation = self._with_reboot(observation, view)
@@ -103,6 +110,24 @@ class GroupWatch:
             is_paused = record is not None and record.paused
             self.on_writes(known, view.group.renew_s, is_paused=is_paused, unknown_since=unknown_since, down_since=down_since)
         return self.writes
+
+    def _note_starts(self, view: View, now: Instant) -> None:
+        renew_s = view.group.renew_s
+        self._first_observed_at = self._first_observed_at or now
+        self._has_past |= view.lease.record is not None and view.lease.record.sequence * renew_s >= START_S
+        self._starting_since = {
+            name: self._starting_since.get(name, now)
+            for name, member in view.members.items()
+            if member.state is ServiceState.STARTING and is_fresh(member, renew_s, now)
+        }
+
+    def is_awaited(self, now: Instant) -> bool:
+        """Return whether the group has never served clients, as far as this node has ever known, and is not overdue."""
+        is_new = not self._is_formed and not self._has_past and (self.writes is None or self.writes.last_write_at is None)
+        return is_new and observer_elapsed_s(self._first_observed_at or now, now) < START_S
+
+    def is_slow_to_start(self, member: str, now: Instant) -> bool:
+        return observer_elapsed_s(self._starting_since.get(member, now), now) >= START_S
 
     def _inherit_outage(self, view: View, observation: WriteObservation, now: Instant, wall_s: float) -> float:
         """Continue an outage that began before this agent started. The first conclusive call returns for how long no agent was running."""

@@ -240,8 +240,8 @@ TABLE: tuple[StatusGauge | RecordedMetric, ...] = (
     # -------- groups
     _group_gauge(
         "quorate_group_writable",
-        "1 if a member accepts writes, as observed by this node from the services themselves. Absent if unknown.",
-        lambda g, _: None if g.writes is None else g.writes.taken,
+        "1 if a member accepts writes, as observed by this node from the services themselves. Absent if unknown, or the group is new.",
+        lambda g, _: None if g.writes is None or g.writes.is_awaited else g.writes.taken,
     ),
     _group_item_gauge(
         "cause",

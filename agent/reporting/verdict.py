@@ -160,6 +160,8 @@ def _verdict(group: GroupStatus, writes: WritesStatus, local_node: str) -> Verdi
     serves = serving_phrase(group)
     outage = "OUTAGE" if group.engine == "service" else "WRITE OUTAGE"
     cause = f"{writes.node}: {writes.sentence}" if writes.node else writes.sentence
+    if writes.is_awaited and writes.taken is False:
+        return _new_group_verdict(group, cause, local_node)
     if writes.taken is None:
         return Verdict(
             Level.UNKNOWN,
@@ -179,6 +181,15 @@ def _verdict(group: GroupStatus, writes: WritesStatus, local_node: str) -> Verdi
             headline += f", as far as {local_node} can see"
         return _outage_verdict(group, headline, cause, local_node)
     return _serving_verdict(group, writes, local_node)
+
+
+def _new_group_verdict(group: GroupStatus, cause: str, local_node: str) -> Verdict:
+    step = _recommended_step(group, local_node)
+    if absent := ", ".join(member.name for member in group.members if not member.is_reachable and Blocker.BLIND not in group.blockers):
+        step = Step(f"Start the agent on {absent} with a configuration that has this group, or reload it")
+    return Verdict(
+        Level.FAIR, f"{group.name}: STARTING, the group is new and does not serve clients yet", next(iter(group.blocking), cause), step
+    )
 
 
 def _serving_verdict(group: GroupStatus, writes: WritesStatus, local_node: str) -> Verdict:
@@ -276,6 +287,8 @@ def _end_wait_of(member: MemberStatus, group: GroupStatus) -> Step | None:
         words = f"The agent on {name} cannot query its server. Unless the load is the cause, test the agent's access there"
         return Step(words, f"quorate config check --node {name}")
     if member.state is ServiceState.STARTING and name != group.leader and group.writes is not None and group.writes.taken:
+        if not member.is_slow_to_start:
+            return Step(f"No action is needed yet. The server on {name} is starting")
         return Step(f"Wait while the server's log on {name} shows progress. Otherwise rebuild it", f"quorate reinit {group.name} {name}")
     return None
 

@@ -21,6 +21,8 @@ ARCHIVE_LATE_S = 30.0
 """A WAL file that has waited longer than this to be archived is late."""
 MAX_RETAINED_BYTES = 128 << 20
 """How much WAL an inactive slot may retain without a warning. Its consumer may only be restarting."""
+MEMBER_SLOT_PREFIX = "quorate_"
+"""The group limits the slots of its members itself, and reports a member that is absent. Without its slot, that would need a new copy."""
 MAX_TRANSACTION_AGE = 2_146_483_647
 """The age of a transaction or multixact ID at which Postgres stops assigning new ones, to prevent wraparound."""
 MIN_TRANSACTIONS_LEFT = 500_000_000
@@ -47,6 +49,8 @@ class Holder:
     @property
     def advice(self) -> str:
         subject, remedy = _HOLDERS[self.kind]
+        if self.kind == "slot" and self.name.startswith(MEMBER_SLOT_PREFIX):
+            remedy = "Check the sessions on that member. If it is absent, bring it back or remove it from the group"
         return f"{subject.format(clean(self.name, 80))} holds back VACUUM by {self.age} transactions. {remedy}"
 
 
@@ -124,7 +128,7 @@ def maintenance_findings(facts: MaintenanceFacts) -> Iterator[Finding]:
     elif facts.archive_waits_s > ARCHIVE_LATE_S:
         message = f"a WAL file has been waiting to be archived for {facts.archive_waits_s:.0f} s. Check archive_command"
         yield degraded(Cause.ARCHIVING_LATE, message)
-    for slot in facts.idle_slots:
+    for slot in (slot for slot in facts.idle_slots if not slot.name.startswith(MEMBER_SLOT_PREFIX)):
         if slot.wal_status == "lost":
             message = f"replication slot {slot.name} has lost WAL that its consumer needs. Drop the slot and reinitialise the consumer"
             yield degraded(Cause.SLOT_LOST_WAL, message)

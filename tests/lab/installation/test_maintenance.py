@@ -65,7 +65,9 @@ def test_members_and_secrets_change_without_a_page(coordinator: str, package: Pa
         load.run_procedure("Rotate the Postgres passwords")
         login = f"ssh pg1 PGPASSWORD={old_password} psql -h 192.0.2.12 -U quorate postgres -l"
         assert hosts.try_shell(login).returncode == 2
-        assert [sent.text for sent in hosts.pager.notifications()[earlier:] if any(notice.endswith("began") for notice in sent.notices)] == []
+        assert [
+            sent.text for sent in hosts.pager.notifications()[earlier:] if any(notice.endswith("began") for notice in sent.notices)
+        ] == []
 
         hosts.add("pg3", 14)
         if coordinator == "etcd":

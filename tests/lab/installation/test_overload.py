@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import sys
 import time
 from contextlib import suppress
 from pathlib import Path
@@ -12,11 +11,9 @@ import pytest
 
 from agent.watchdog.niceness import NICENESS
 from tests.lab.faults import storms
-from tests.lab.installation.debian.group import GROUP, HEALTHY, POSTMASTER, THREE_HOSTS, history, leader, three_hosts
+from tests.lab.installation.debian.group import GROUP, HEALTHY, POSTMASTER, history, leader, three_hosts
 from tests.lab.installation.debian.hosts import DebianHosts
 from tests.lab.installation.debian.load import write_load
-from tests.lab.measurement import pager
-from tests.lab.network import ROOT, Host
 from tests.plugins.left_out import require_part
 from tests.polling import eventually
 from tests.servers.postgres import find_bin_dir

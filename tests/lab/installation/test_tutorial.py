@@ -39,7 +39,11 @@ def follow(hosts: DebianHosts, heading: str, coordinator: str = "etcd") -> None:
 @pytest.mark.parametrize("coordinator", [pytest.param("etcd", marks=pytest.mark.smoke), "consul"])
 def test_a_monitored_host_becomes_a_group_that_keeps_its_rows_and_its_channel(coordinator: str, package: Path) -> None:
     def notified() -> set[tuple[str, str]]:
-        return {(notice.split()[0], subject) for sent in hosts.pager.notifications() for notice, subject in zip(sent.notices, sent.subjects, strict=True)}
+        return {
+            (notice.split()[0], subject)
+            for sent in hosts.pager.notifications()
+            for notice, subject in zip(sent.notices, sent.subjects, strict=True)
+        }
 
     with debian_hosts({"pg1": 11, "pg2": 12, "edge1": 13}, require_part("Debian 12")) as hosts:
         hosts.run_on("edge1", "apt-get -y -q purge 'postgresql*' && userdel postgres")

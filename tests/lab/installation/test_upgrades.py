@@ -23,6 +23,7 @@ from tests.lab.installation.debian.load import WriteLoad, write_load
 from tests.lab.installation.debian.manual import manual_script
 from tests.lab.measurement.polling_connection import now_ns
 from tests.plugins.left_out import left_out, require_part
+
 MAJOR_UPGRADE = "the manual says that a major upgrade needs an outage"
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(1800), pytest.mark.usefixtures("namespaces")]

@@ -64,6 +64,21 @@ def test_a_failed_command_is_reported_until_it_succeeds_or_is_not_needed(command
     assert member.poll(STREAMING) == ""
 
 
+@pytest.mark.parametrize(
+    ("service", "error"),
+    [
+        (STREAMING, "connection failed: FATAL:  the database system is shutting down"),
+        (STREAMING, "terminating connection due to administrator command"),
+        (ServiceView(ServiceState.STARTING, is_stopping=True), "the connection was closed"),
+    ],
+)
+def test_a_shutdown_is_no_error(service: ServiceView, error: str) -> None:
+    member = Member()
+    member.poll(service)
+    member.finish(FOLLOW, ActionError(error))
+    assert member.poll(ServiceView(ServiceState.DOWN)) == ""
+
+
 def test_a_failed_rejoin_is_not_hidden_by_an_earlier_exit() -> None:
     member = Member()
     member.poll(EXITED)

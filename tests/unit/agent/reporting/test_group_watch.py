@@ -7,11 +7,13 @@ import pytest
 
 from agent.coordination.reading import LONG_AGO_S
 from agent.daemon.status_service import complete_status
+from agent.decision.event_kind import ConditionKind
 from agent.decision.high_water_mark import HighWaterMark, TimedMark
 from agent.decision.lease import LeaseState, Position
 from agent.decision.view import LeaseView, ServiceState, ServiceView, View
+from agent.notifications.conditions import alert_conditions
 from agent.reporting.exposition import render
-from agent.reporting.group_watch import GroupWatch
+from agent.reporting.group_watch import START_S, GroupWatch
 from agent.reporting.lag import MAX_SAMPLES
 from agent.reporting.metrics import Metrics
 from agent.reporting.status import Level
@@ -198,6 +200,41 @@ def test_a_primary_that_refuses_writes_is_critical_on_every_node(published: str,
     text = render(Metrics(), replace(document(), groups=(group,))).decode()
     assert 'quorate_group_writable{group="pg-main"} 0.0' in text
     assert re.findall(r'quorate_group_writes_refused\{cause="(\w+)",group="pg-main"\} 1.0', text) == [cause]
+
+
+@pytest.mark.parametrize(
+    ("last_seen", "sequence", "has_served", "after_s", "is_outage"),
+    [
+        pytest.param(None, 5, False, START_S - 1, False, id="new"),
+        pytest.param(None, 5, False, START_S, True, id="never comes up"),
+        pytest.param(None, 5, True, 1, True, id="has worked"),
+        pytest.param(TimedMark(HighWaterMark(1, 2), WALL_S), 5, False, 1, True, id="restarted"),
+        pytest.param(None, 9000, False, 1, True, id="old group, new state directory"),
+    ],
+)
+def test_only_a_new_group_has_time_for_its_first_write(last_seen, sequence, has_served, after_s, is_outage) -> None:
+    view = replace(leading_view(), lease=lease(replace(record(), epoch=1, sequence=sequence)), held_lease=None, members={})
+    down = replace(view, service=ServiceView(ServiceState.DOWN))
+    watch = GroupWatch(last_seen)
+    watch.observe(view if has_served else down, None, NOW, WALL_S)
+    watch.observe(down, None, NOW.after(after_s), WALL_S + after_s)
+    group = complete_status(watch, document().groups[0], down, (), NOW.after(after_s))
+    status = replace(document(), groups=(group,))
+    pages = [condition.is_failing for condition in alert_conditions(status, {}) if condition.event is ConditionKind.NO_WRITES]
+    alerts = 'quorate_group_writable{group="pg-main"} 0.0' in render(Metrics(), status).decode()
+    assert (group.verdict.level, any(pages), alerts) == (Level.BAD if is_outage else Level.FAIR, is_outage, is_outage)
+
+
+def test_member_is_slow_to_start_only_if_one_start_lasts() -> None:
+    watch = GroupWatch()
+    view = leading_view()
+    results = []
+    for after_s, state in ((0, "starting"), (1, "standby"), (START_S, "starting"), (2 * START_S, "starting")):
+        now = NOW.after(after_s)
+        member = replace(view.members["pg2"], state=ServiceState(state), heartbeat_at=now)
+        watch.observe(replace(view, members={"pg2": member}), None, now, WALL_S + after_s)
+        results.append(watch.is_slow_to_start("pg2", now))
+    assert results == [False, False, False, True]
 
 
 @pytest.mark.parametrize(("highest_epoch", "is_contacted", "accepts_writes"), [(3, False, False), (3, True, None), (0, False, None)])

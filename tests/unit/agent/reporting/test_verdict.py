@@ -112,7 +112,8 @@ def test_wrong_route_is_the_cause_and_has_its_own_step() -> None:
     [
         ({"state": ServiceState.STARTING, "is_stopping": True}, 7, ""),
         ({"state": ServiceState.STARTING, "is_stopping": True}, None, "pg_ctl stop --mode fast"),
-        ({"state": ServiceState.STARTING}, 7, "quorate reinit main pg2"),
+        ({"state": ServiceState.STARTING}, 7, ""),
+        ({"state": ServiceState.STARTING, "is_slow_to_start": True}, 7, "quorate reinit main pg2"),
         ({"state": ServiceState.UNKNOWN, "last_error": "the login failed"}, 7, "quorate config check --node pg2"),
     ],
 )

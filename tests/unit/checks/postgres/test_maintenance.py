@@ -2,6 +2,7 @@ from dataclasses import replace
 
 import pytest
 
+from actions.postgres.instance import slot_name
 from checks.postgres.maintenance import MAX_RETAINED_BYTES, Holder, IdleSlot, MaintenanceFacts, maintenance_findings
 
 HEALTHY_MAINTENANCE = MaintenanceFacts(
@@ -19,6 +20,12 @@ HEALTHY_MAINTENANCE = MaintenanceFacts(
 
 def test_healthy_server_has_no_maintenance_findings() -> None:
     assert list(maintenance_findings(HEALTHY_MAINTENANCE)) == []
+
+
+def test_the_slot_of_a_member_is_never_to_be_dropped() -> None:
+    slots = (IdleSlot(slot_name("db1"), MAX_RETAINED_BYTES, "extended"), IdleSlot(slot_name("db2"), 0, "lost"))
+    (finding,) = maintenance_findings(replace(HEALTHY_MAINTENANCE, idle_slots=slots, oldest_holder=Holder("slot", slots[0].name, 1 << 30)))
+    assert "bring it back" in finding.sentence
 
 
 @pytest.mark.parametrize(

@@ -83,7 +83,7 @@ def _findings(evidence: Evidence) -> Iterator[tuple[Status, str]]:
             f"WAL has waited {format_elapsed(evidence.archive_lag_s)} to be archived, "
             f"longer than the RPO of {format_elapsed(evidence.rpo_s)}"
         )
-        lacks_stanza = any(entry.problem and evidence.is_being_set_up(entry) for entry in evidence.repositories)
+        lacks_stanza = any(entry.problem for entry in evidence.repositories) and all(map(evidence.is_being_set_up, evidence.repositories))
         yield Status.DEGRADED if lacks_stanza else Status.UNHEALTHY, f"{late}, and is filling pg_wal on {evidence.leader}"
     affected: dict[tuple[Status, str], list[str]] = {}
     for repository in evidence.repositories:

@@ -184,7 +184,7 @@ async def test_bad_input_is_refused_and_one_failing_repository_does_not_stop_the
         async with backed_up_group(postgres_bin, repositories) as main:
             leader = main.group.leader
             standby = main.group.others[0]
-            await main.check(standby, lambda status: status.status == "unhealthy" and len(status.repositories) == 2)
+            await main.check(standby, lambda status: status.status == "degraded" and len(status.repositories) == 2)
             assert (await run_json(main, "backup", "run", "main", "--repo", "3", code=1))["outcome"] == "refused"
             await main.run("backup", "run", "other", code=64)
             await main.run("backup", "list", "main", "--repo", "3", "--node", standby, code=64)

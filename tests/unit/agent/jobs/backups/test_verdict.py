@@ -108,6 +108,14 @@ def test_repository_is_overdue_if_two_times_of_the_schedule_in_effect_have_passe
     assert with_overdue(replace(HEALTHY, backups=backups), [EVERY_MINUTE], now_s, since, was_overdue=was_overdue).is_overdue is expected
 
 
+def test_a_new_repository_does_not_excuse_archiving_that_has_worked():
+    repositories = (HEALTHY, RepositoryStatus(2, problem="no stanza"))
+    assert [assess(Evidence("main", "pg1", 300, repositories, archive_lag_s=lag_s, new_for_s={2: 0}))[0] for lag_s in (0, 301)] == [
+        "degraded",
+        "unhealthy",
+    ]
+
+
 def test_a_repository_that_has_had_a_backup_is_never_new_again():
     empty = RepositoryStatus(1)
     since = in_effect_since({"a former schedule": 5}, [EVERY_MINUTE], [empty], 10)

@@ -81,7 +81,10 @@ class PacketQueue:
 
 
 def describe(packet: Packet) -> tuple[Connection, bool]:
-    """Return the packet's connection, and whether the packet accepts that connection."""
+    """Return the packet's connection, and whether the packet accepts that connection.
+
+    A tickle has the flag SYN too, but no sequence numbers. It is for an old connection, whose replies must go on waiting.
+    """
     header = dict(split_attributes(packet[20:]))[10]
     if header[0] >> 4 == 4:
         source = header[12:16]
@@ -91,4 +94,4 @@ def describe(packet: Packet) -> tuple[Connection, bool]:
         source = header[8:24]
         destination = header[24:40]
         tcp = header[40:]
-    return Connection(source, destination, tcp[:4]), len(tcp) > 13 and bool(tcp[13] & SYN)
+    return Connection(source, destination, tcp[:4]), len(tcp) > 13 and bool(tcp[13] & SYN) and any(tcp[4:12])

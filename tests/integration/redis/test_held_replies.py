@@ -10,6 +10,8 @@ import signal
 import socket
 import subprocess
 import sys
+import threading
+from ipaddress import ip_address
 from pathlib import Path
 
 import pytest
@@ -18,6 +20,7 @@ from actions.base import ActionError
 from actions.redis.hold.control import CannotHold
 from actions.redis.hold.messages import NO_STANDBY
 from actions.redis.hold.packet_queue import PacketQueue
+from actions.vip.tickle import tickle
 from agent.decision.view import ServiceState
 from agent.engines.redis import sync_upkeep
 from agent.engines.redis.probe import RedisProbe
@@ -122,6 +125,19 @@ async def test_new_connection_cannot_hide_a_write_behind_a_ping(group):
         os.kill(holder, signal.SIGCONT)
         assert await client.is_silent()
     assert await client.line() == ":2"
+
+
+async def test_tickle_does_not_pass_for_a_new_connection(group):
+    client = await group.connect()
+    server, own = (client.writer.get_extra_info(name) for name in ("peername", "sockname"))
+    connection = b"".join(ip_address(host).packed + port.to_bytes(2) for host, port in (server, own))
+    with group.b.frozen():
+        client.send("RPUSH jobs one")
+        assert await client.is_silent()
+        await group.a.ask("CLIENT", "KILL", "TYPE", "normal")
+        for _ in range(3):  # TCP sends the reply again meanwhile
+            tickle(ip_address(server[0]), [connection], threading.Event())
+            assert await client.is_silent()
 
 
 async def _has_length(member, length):

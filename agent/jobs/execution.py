@@ -171,16 +171,18 @@ class Execution:
 
     async def _run_step(self) -> Callable[[Job], Job]:
         SUPERVISOR.set(self)
+        began = self._host.clock.now()
         try:
             await getattr(self._kind, self._step.name)(self)
         except JobFailed as error:
-            return self._failure(error.outcome, str(error))
+            is_repeatable = error.outcome is JobOutcome.FAILED
+            return (self._suspension_since(began) if is_repeatable else None) or self._failure(error.outcome, str(error))
         except CodecError as error:
             return self._failure(JobOutcome.FAILED, f"the job's results are invalid ({error})")
         except (QuorateError, ActionError, OSError) as error:
             if self._has_lost_leadership():
                 return self._interruption()
-            return self._failure(JobOutcome.FAILED, str(error) or f"cannot {self._step.title}: timed out")
+            return self._suspension_since(began) or self._failure(JobOutcome.FAILED, str(error) or f"cannot {self._step.title}: timed out")
         except Exception as error:
             log.exception("job.step_failed", job=self.job.identity, step=self._step.name)
             return self._failure(JobOutcome.FAILED, f"internal error ({type(error).__name__}); see the agent's log on {self._host.node}")
@@ -218,9 +220,14 @@ class Execution:
     def _has_lost_leadership(self) -> bool:
         return self._step.place == Placement.LEADER and not self._host.groups.is_primary_here(self.job.subject, or_unresponsive=True)
 
-    def _interruption(self) -> Callable[[Job], Job]:
+    def _suspension_since(self, began: Instant) -> Callable[[Job], Job] | None:
+        """Return the interruption of a step that has failed while its primary was suspended, which was quorate's own doing."""
+        is_interrupted = not self._step.once and self._host.was_suspended_since(self.job.subject, began)
+        return self._interruption("has suspended its primary") if is_interrupted else None
+
+    def _interruption(self, cause: str = "is no longer the primary") -> Callable[[Job], Job]:
         node = self._host.node
-        return lambda job: rules.interrupted(job, f"{node} is no longer the primary", node, self._host.clock.wall_s())
+        return lambda job: rules.interrupted(job, f"{node} {cause}", node, self._host.clock.wall_s())
 
     def _failure(self, outcome: JobOutcome, sentence: str) -> Callable[[Job], Job]:
         return lambda job: rules.failed(job, outcome, sentence, self._host.node, self._host.clock.wall_s())

@@ -15,6 +15,7 @@ from agent.reporting.backup_status import RepositoryStatus
 from agent.reporting.events import EventLog
 from agent.reporting.status import GroupStatus, StatusDocument
 from agent.toolkit.clock import Clock
+from agent.toolkit.instant import Instant, has_passed
 
 if TYPE_CHECKING:
     from agent.traffic.split import TrafficSplit
@@ -44,6 +45,13 @@ class Host:
     def has_subject(self, subject: str) -> bool:
         """Return whether this node takes part in the jobs of this group or traffic split."""
         return self.groups.has_group(subject) or subject in self.splits
+
+    def was_suspended_since(self, group: str, since: Instant) -> bool:
+        """Return whether the group's primary has been suspended on this node since then, which ends all its sessions."""
+        if group not in self.loops:
+            return False
+        state = self.loops[group].context.runtime_state
+        return state.fences.suspends_at(self.clock.now()) or (state.continued_at is not None and has_passed(since, state.continued_at))
 
     def repositories(self, group: str) -> list[RepositoryStatus]:
         """Return the group's repositories, as its backup check last reported them."""

@@ -18,7 +18,7 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.polling import Polling
 from agent.toolkit.threads import in_thread
 from agent.toolkit.waiting import cancel_and_wait, discard_error, wait_for_future
-from agent.watchdog.process import is_alive, is_killed_but_blocked, is_stopped, service_pids, signal_once
+from agent.watchdog.process import is_alive, is_killed_but_blocked, is_stopped, service_pids, signal_all
 from agent.watchdog.process_access import require_access
 
 MIN_DISK_TIMEOUT_S = 2.0
@@ -125,13 +125,17 @@ class LocalServer:
 
     async def suspend(self, budget_s: float) -> None:
         """Stop all processes of the instance. Raises ActionError unless that is done in half the budget, which leaves time to kill them."""
+        is_wanted = True
 
         def stop() -> None:
             pids: set[int] = set()
             for _ in Polling(budget_s / 2, 0):
-                previous = pids
-                pids = {*signal_once(str(self._instance.data_dir), self._instance.owner_uid, signal.SIGSTOP)}
-                if pids <= previous and False not in map(is_stopped, pids):
+                count = len(pids)
+                for pid in signal_all(str(self._instance.data_dir), self._instance.owner_uid, signal.SIGSTOP, pids):
+                    if not is_wanted:  # the server may be about to continue
+                        return
+                    pids.add(pid)
+                if len(pids) == count and False not in map(is_stopped, pids):
                     return
             raise ActionError("the server's processes did not stop")
 
@@ -139,6 +143,8 @@ class LocalServer:
             await asyncio.wait_for(in_thread(stop), budget_s / 2)
         except OSError as error:  # includes TimeoutError
             raise ActionError(f"cannot stop the server's processes ({error.strerror or 'timed out'})") from error
+        finally:
+            is_wanted = False
 
     def _scan(self) -> Processes:
         main = self._find_main()

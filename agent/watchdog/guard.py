@@ -388,10 +388,13 @@ class Guard:
             return
         if suspension.is_stopped:
             watch.lease_end = None
-        if suspension.is_complete and not was_complete:
+        if suspension.has_addresses and (was_complete or suspension.has_used(1.0)):  # one poll later, so that clients can answer a FIN
+            suspension.has_addresses = False
             self._remove_addresses(group, watch)
+        if suspension.is_complete and not was_complete:
+            stopped = f"{len(suspension.pids)} processes stopped in {(suspension.stopped_after_ns or 0) / MILLISECOND_NS:.1f} ms"
             duration_ms = (read_clocks().raw_ns - suspension.began.raw_ns) / MILLISECOND_NS
-            self._log(f"suspended {group} because the lease expired ({len(suspension.pids)} processes stopped in {duration_ms:.1f} ms)")
+            self._log(f"suspended {group} because the lease expired ({stopped}, clients disconnected after {duration_ms:.1f} ms)")
 
     def _kill_suspended(self, group: str, watch: GuardedGroup, error: OSError | MemoryError) -> None:
         watch.state = rules.begin_fence(watch.state)

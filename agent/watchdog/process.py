@@ -21,6 +21,7 @@ import functools
 import os
 import signal
 import time
+from collections.abc import Container, Iterator
 from typing import NamedTuple
 
 from agent.watchdog.linux import pidfd_open, pidfd_send_signal
@@ -71,7 +72,7 @@ def service_pids(data_dir: str, uid: int, main_process: PidAndStartTime | None =
 
 def hidden_pids(programs: tuple[str, ...]) -> dict[int, int]:
     """Return the pid and the parent of each hidden process of these programs, except those in other containers. Raises OSError."""
-    return {pid: _parent(pid) for pid in _all_pids() if _is_denied(pid) and _runs_one_of(pid, programs) and is_hidden(pid)}
+    return {pid: parent_of(pid) for pid in _all_pids() if _is_denied(pid) and _runs_one_of(pid, programs) and is_hidden(pid)}
 
 
 def _is_denied(pid: int) -> bool:
@@ -105,16 +106,44 @@ def is_hidden(pid: int) -> bool:
 
 def kill_once(data_dir: str, uid: int, main_process: PidAndStartTime | None = None) -> tuple[int, ...]:
     """Scan once, send SIGKILL to each process found, and return their pids. It never blocks."""
-    return signal_once(data_dir, uid, signal.SIGKILL, main_process)
-
-
-def signal_once(data_dir: str, uid: int, number: signal.Signals, main_process: PidAndStartTime | None = None) -> tuple[int, ...]:
-    """Scan once, send the signal to each process found, and return their pids, parents first."""
     process_filter = _build_filter(data_dir, uid, main_process)
     pids = _parents_first(_scan(process_filter))
     for pid in pids:
-        _send(pid, number, process_filter)
+        _send(pid, signal.SIGKILL, process_filter)
     return pids
+
+
+def signal_all(data_dir: str, uid: int, number: signal.Signals, skipped: Container[int] = ()) -> Iterator[int]:
+    """Scan once, send SIGSTOP or SIGCONT to each process as it is found, and yield its pid. Raises OSError if one refuses it.
+
+    Thousands must be stopped within fence_budget. So only the first process with a given path and mount namespace is examined in full,
+    and the signal is sent to a pid that matched microseconds ago.
+    """
+    process_filter = _build_filter(data_dir, uid)
+    own_pid = os.getpid()
+    places = set()
+    for pid in _all_pids():
+        if pid in skipped or pid == own_pid:
+            continue
+        place = _place_of(pid, process_filter)
+        if not ((place is not None and place in places) or _matches(pid, process_filter)):
+            continue
+        places.add(place)
+        try:
+            os.kill(pid, number)
+        except ProcessLookupError:
+            continue
+        yield pid
+
+
+def _place_of(pid: int, process_filter: ProcessFilter) -> tuple[str, str] | None:
+    """Return the working directory and the mount namespace of a process, or None if it is another user's, hidden or gone."""
+    try:
+        if os.stat(f"/proc/{pid}").st_uid not in process_filter.owners:
+            return None
+        return inspect(pid, "cwd", os.readlink), inspect(pid, "ns/mnt", os.readlink)
+    except OSError:
+        return None
 
 
 def kill_tree(
@@ -327,7 +356,7 @@ def _parents_first(pids: list[int]) -> tuple[int, ...]:
     """Return the pids sorted by their depth in the process tree that they form."""
     if len(pids) < 2:
         return tuple(pids)
-    parents = {pid: _parent(pid) for pid in pids}
+    parents = {pid: parent_of(pid) for pid in pids}
 
     def depth(pid: int) -> int:
         steps = 0
@@ -338,7 +367,7 @@ def _parents_first(pids: list[int]) -> tuple[int, ...]:
     return tuple(sorted(pids, key=depth))
 
 
-def _parent(pid: int) -> int:
+def parent_of(pid: int) -> int:
     try:
         return int(_stat_fields(pid)[1])
     except (OSError, ValueError, IndexError):

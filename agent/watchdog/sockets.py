@@ -42,17 +42,22 @@ class Listener(NamedTuple):
     path: str = ""
 
 
-def sockets_of(pid: int) -> Iterator[tuple[int, socket.socket]]:
-    """Yield each TCP or Unix stream socket of a process, with its descriptor there. It can be used until the next one is requested."""
-    try:
-        descriptors = inspect(pid, "fd", os.listdir)
-    except (FileNotFoundError, ProcessLookupError):
-        return
-    for name in descriptors:
-        if (borrowed := _borrow_if_socket(pid, int(name))) is not None:
+def sockets_of(pid: int, first: int = 0) -> Iterator[tuple[int, socket.socket]]:
+    """Yield each TCP or Unix stream socket of a process, with its descriptor there. It can be used until the next one is requested.
+
+    The descriptor `first` is tried before the others are listed.
+    """
+    for descriptor in _descriptors_of(pid, first):
+        if (borrowed := _borrow_if_socket(pid, descriptor)) is not None:
             with borrowed:
                 if borrowed.type == socket.SOCK_STREAM and borrowed.family in _FAMILIES:
-                    yield int(name), borrowed
+                    yield descriptor, borrowed
+
+
+def _descriptors_of(pid: int, first: int) -> Iterator[int]:
+    yield first
+    with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+        yield from (descriptor for descriptor in map(int, inspect(pid, "fd", os.listdir)) if descriptor != first)
 
 
 def _borrow_if_socket(pid: int, descriptor: int) -> socket.socket | None:

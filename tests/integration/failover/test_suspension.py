@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 import signal
 import socket
+import subprocess
 import sys
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
@@ -16,11 +18,14 @@ import pytest
 
 from agent.group.fences.watchdog_client import Armed, Rejected, WatchdogClient
 from agent.toolkit.clock import SystemClock
-from agent.watchdog.deadline import NANOSECONDS, Moment, TargetKind
+from agent.watchdog import sockets
+from agent.watchdog.deadline import NANOSECONDS, Moment, Target, TargetKind
 from agent.watchdog.guard import Guard
 from agent.watchdog.host import read_clocks
 from agent.watchdog.process import is_stopped, service_pids
+from agent.watchdog.process_access import inspect
 from agent.watchdog.protocol import MAX_FENCE_BUDGET_S, AllowSuspension, Continue, Done, Register, SuspendNow
+from agent.watchdog.suspension import ITEMS_PER_STEP, Suspension
 from tests.features import require_socket_borrowing
 from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.servers.postgres import copy_new_cluster, require_postgres
@@ -208,6 +213,71 @@ async def test_server_that_was_about_to_accept_does_not_wait_for_a_connection_th
         if process.returncode is None:
             process.kill()
             await process.wait()
+
+
+FORKS_FOR_EACH_CLIENT = """
+import os, signal, socket, sys
+listener = socket.create_server(("127.0.0.1", 0))
+rings = [os.open(os.devnull, os.O_RDONLY) for _ in range(int(sys.argv[1]))]
+print(listener.getsockname()[1], flush=True)
+while True:
+    with listener.accept()[0] as client:
+        if not os.fork():
+            listener.close()
+            client.send(b"!")
+            signal.pause()
+"""
+MANY = ITEMS_PER_STEP + 50
+
+
+@pytest.fixture
+def forking_server(tmp_path):
+    """Like Postgres with io_uring, it has a process for each client, whose socket is the last of many descriptors. Yield both."""
+    require_socket_borrowing()
+    with contextlib.ExitStack() as stack:
+        command = [sys.executable, "-S", "-c", FORKS_FOR_EACH_CLIENT, str(MANY)]
+        process = stack.enter_context(subprocess.Popen(command, cwd=tmp_path, stdout=subprocess.PIPE, start_new_session=True))
+        stack.callback(os.killpg, process.pid, signal.SIGKILL)
+        address = ("127.0.0.1", int(process.stdout.readline()))
+        clients = []
+        for _ in range(MANY):
+            clients.append(stack.enter_context(socket.create_connection(address, WAIT_LIMIT_S)))
+            assert clients[-1].recv(1) == b"!"
+        yield Suspension(Target(str(tmp_path), os.geteuid(), MAX_FENCE_BUDGET_S, (), TargetKind.FOLDER), ()), clients
+
+
+def use_up_the_budget(suspension):
+    suspension.began = Moment(*(ns - int(2 * MAX_FENCE_BUDGET_S * NANOSECONDS) for ns in suspension.began))
+
+
+def test_stopping_the_processes_has_a_time_limit(forking_server):
+    suspension, _ = forking_server
+    use_up_the_budget(suspension)
+    with pytest.raises(TimeoutError):
+        suspension.advance()
+
+
+def test_clients_are_disconnected_without_a_time_limit_or_a_look_at_every_descriptor(forking_server, monkeypatch):
+    suspension, clients = forking_server
+    examined = []
+    monkeypatch.setattr(sockets, "inspect", lambda *arguments: examined.append(arguments) or inspect(*arguments))
+    suspension.advance()
+    use_up_the_budget(suspension)
+    while not suspension.is_complete:
+        suspension.advance()
+    assert all(map(is_ended, clients))
+    assert len(examined) < 5 * MANY
+
+
+def test_stray_sigcont_is_found_among_more_processes_than_one_step_verifies(forking_server):
+    suspension, _ = forking_server
+    while not suspension.is_complete:
+        suspension.advance()
+    for pid in (suspension.pids[1], suspension.pids[-1]):
+        os.kill(pid, signal.SIGCONT)
+        with pytest.raises(OSError, match=f"process {pid} was running"):
+            [suspension.advance() for _ in range(2)]
+        os.kill(pid, signal.SIGSTOP)
 
 
 async def test_deadline_suspends_and_only_a_request_for_that_epoch_continues(redis, redis_server):

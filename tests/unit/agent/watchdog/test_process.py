@@ -119,7 +119,7 @@ def test_parents_come_before_their_children(start: Start, tmp_path: Path) -> Non
     pids = service_pids(str(tmp_path), UID)
     assert pids[0] == root.pid
     ranks = {pid: rank for rank, pid in enumerate(pids)}
-    assert all(ranks[process._parent(pid)] < rank for pid, rank in ranks.items() if pid != root.pid)
+    assert all(ranks[process.parent_of(pid)] < rank for pid, rank in ranks.items() if pid != root.pid)
 
 
 def test_whole_process_tree_is_killed_within_the_time_budget(start: Start, tmp_path: Path) -> None:

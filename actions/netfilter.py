@@ -38,6 +38,7 @@ MAX_REPLY_BYTES = 1 << 16
 MAX_REPLIES = 4096
 TABLE_OWNER = 2
 TABLE_PERSIST = 4
+JUMP = 0xFFFFFFFD
 TCP = 6
 SYN = 0x02
 RST = 0x04
@@ -259,7 +260,8 @@ def tcp_flag(flag: int) -> bytes:
 
 
 def tcp_without_data() -> Iterator[bytes]:
-    """Yield a match for each usual kind of TCP packet that has no data."""
+    """Yield a match for each usual kind of TCP packet that has no data, and for a reset, whose data is ignored."""
+    yield tcp_flag(RST)
     for family, header_bytes in ((socket.AF_INET, 20), (socket.AF_INET6, 40)):
         for words in TCP_HEADER_WORDS:
             length = _meta(0) + _compare(struct.pack("=I", header_bytes + 4 * words))
@@ -293,6 +295,11 @@ def accept() -> bytes:
 def drop() -> bytes:
     """Drop the packet."""
     return _verdict(0)
+
+
+def jump(chain: str) -> bytes:
+    """Apply the rules of another chain, and continue here if none of them decides."""
+    return _expression("immediate", _u32(1, 0), _nested(2, _nested(2, _u32(1, JUMP), _text(2, chain))))
 
 
 def reject_with_reset() -> bytes:

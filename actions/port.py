@@ -1,8 +1,9 @@
 """Fence a service's port with the packet filter: it is closed to clients unless a lease in the kernel keeps it open.
 
 The lease is an element of an nf_tables set with a timeout in milliseconds. If it is not renewed, it expires, and the kernel cuts even
-established connections, although every quorate process may be dead or frozen. Clients get a TCP reset at once. Outgoing packets are blocked
-too, so a commit that was requested before the expiry is not acknowledged after it.
+established connections, although every quorate process may be dead or frozen. Clients get a TCP reset at once. Outgoing data is blocked
+too, so a commit that was requested before the expiry is not acknowledged after it. Packets without data pass, so a client that is only
+waiting sees the end of its connection.
 
 These are never blocked: other ports; the loopback interface (the agent and its checks; an application on this host is cut off by the
 watchdog instead); and the group's other nodes, for replication and probes, except at an address that clients are routed to (a VIP). This
@@ -68,8 +69,11 @@ class Port:
         self._filter = Netfilter()
         self._set = f"open_{node}"
         self._chains = {Hook.INPUT: f"in_{node}", Hook.OUTPUT: f"out_{node}"}
+        self._passing = f"empty_{node}"
         self._rules = {hook: self._build_rules(hook, peers, client_addresses) for hook in Hook}
         messages = [netfilter.new_table(self.table), netfilter.new_port_set(self.table, self._set)]
+        messages += [netfilter.new_unattached_chain(self.table, self._passing), netfilter.flush_chain(self.table, self._passing)]
+        messages += [netfilter.new_rule(self.table, self._passing, match + netfilter.accept()) for match in netfilter.tcp_without_data()]
         for hook, chain in self._chains.items():
             messages += [
                 netfilter.new_chain(self.table, chain, hook, PRIORITY),
@@ -83,11 +87,9 @@ class Port:
         port_match = netfilter.tcp_port(self.port, hook)
         accept_conditions = [netfilter.port_in_set(self._set, hook), netfilter.loopback(hook)]
         accept_conditions += [netfilter.peer_traffic(peer, client_addresses, hook) for peer in peers]
-        if hook is Hook.OUTPUT:
-            accept_conditions.append(netfilter.tcp_flag(netfilter.RST))
-        block_verdict = netfilter.reject_with_reset() if hook is Hook.INPUT else netfilter.drop()
-        expressions = [*(port_match + condition + netfilter.accept() for condition in accept_conditions), port_match + block_verdict]
-        return tuple(netfilter.new_rule(self.table, self._chains[hook], expression) for expression in expressions)
+        blocking = [netfilter.reject_with_reset()] if hook is Hook.INPUT else [netfilter.jump(self._passing), netfilter.drop()]
+        expressions = [*(condition + netfilter.accept() for condition in accept_conditions), *blocking]
+        return tuple(netfilter.new_rule(self.table, self._chains[hook], port_match + expression) for expression in expressions)
 
     # ------------------------------------------------------------------ reading
 
@@ -138,9 +140,10 @@ class Port:
     def uninstall(self) -> None:
         """Remove this node's chains and set, and the group's table if it is then empty."""
         deletions = [
+            netfilter.new_unattached_chain(self.table, self._passing),  # the rules of 0.6.0 lack it
             *(
                 make_message(self.table, chain)
-                for chain in self._chains.values()
+                for chain in (*self._chains.values(), self._passing)
                 for make_message in (netfilter.flush_chain, netfilter.delete_chain)
             ),
             netfilter.delete_set(self.table, self._set),

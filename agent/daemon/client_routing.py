@@ -8,6 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from agent.configuration.discovery import discovery_of
+from agent.configuration.engine_section import instance_of
 from agent.configuration.routing import site_of_node
 from agent.coordination.proxy_pauses import ProxyPauses
 from agent.decision.view import EndpointView
@@ -15,6 +16,7 @@ from agent.node.parts import Parts
 from agent.node.wiring import peers_of
 from agent.reporting.group_reporter import report_endpoint_event
 from agent.routing.connection_lists import ConnectionUpdate, UpdateReply
+from agent.routing.disconnected_clients import DisconnectedClients
 from agent.routing.endpoint_builder import local_endpoints
 from agent.routing.endpoints import LeaderEndpoints
 from agent.routing.vip_builder import addresses_to_reset
@@ -34,11 +36,13 @@ class ClientRouting:
         self._parts = parts
         self._discovery: list[DiscoveryServer] = []
         self._vip_connections: dict[str, VipConnections] = {}
+        self._disconnected: list[DisconnectedClients] = []
         self._update_client: PeerClient | None = None
         """Sends the lists of VIP connections. It is not the client of failsafe mode, whose requests must not wait behind them."""
 
     async def start(self) -> None:
         self._watch_vip_connections()
+        self._watch_disconnected_clients()
         await self._build_endpoints()
         await self._start_discovery()
 
@@ -74,6 +78,13 @@ class ClientRouting:
             self._vip_connections[name] = VipConnections(name, own_addresses, members, send, parts.clock)
             vips.watch_connections(self._vip_connections[name])
 
+    def _watch_disconnected_clients(self) -> None:
+        parts = self._parts
+        for name, loop in parts.groups.items():
+            if loop.context.service is not None and (port := instance_of(parts.configuration.groups[name], parts.node).fenced_port):
+                self._disconnected.append(DisconnectedClients(port))
+                loop.context.wake_clients = self._disconnected[-1].wake
+
     async def _build_endpoints(self) -> None:
         parts = self._parts
 
@@ -93,6 +104,7 @@ class ClientRouting:
     async def stop(self) -> None:
         await asyncio.gather(*(server.close() for server in self._discovery))
         await asyncio.gather(*(connections.close() for connections in self._vip_connections.values()))
+        await asyncio.gather(*(clients.close() for clients in self._disconnected))
         if self._update_client is not None:
             await self._update_client.close()
 

@@ -126,6 +126,8 @@ class ExecutorContext:
     """The group's VIPs, or None if this node has none."""
     endpoints: LeaderEndpoints | None = None
     """The group's DNS records and proxies, or None if this node has none."""
+    wake_clients: Callable[[], Awaitable[None]] = _no_refresh
+    """Starts to wake the clients that a suspension has disconnected."""
     hooks: tuple[HookSpec, ...] = ()
     """The configured hooks, in order."""
     peers: PeerTransport | None = None

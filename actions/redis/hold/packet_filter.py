@@ -73,7 +73,7 @@ class HoldFilter:
             netfilter.port_not_in_set(DISCARDING, is_source=False),
             netfilter.tcp_flag(netfilter.SYN),
             netfilter.open_socket(),
-            *_without_data(),
+            *netfilter.tcp_without_data(),
         )
         messages += self._replacing("discard", [*_accepting(*passing, netfilter.turn_into_reset()), netfilter.drop()])
         self._set_hold_chain(replicas, messages)
@@ -86,7 +86,7 @@ class HoldFilter:
         rules = [
             *_accepting(*_other_traffic(), netfilter.peer_traffic(IPv4Address(AGENT_ADDRESS), (), Hook.OUTPUT)),
             netfilter.tcp_flag(netfilter.SYN) + self._queue,
-            *_accepting(*(netfilter.tcp_connection(*replica) for replica in replicas), *_without_data()),
+            *_accepting(*(netfilter.tcp_connection(*replica) for replica in replicas), *netfilter.tcp_without_data()),
             self._queue,
         ]
         self._filter.apply_batch([*earlier, *self._replacing("hold", rules)])
@@ -126,10 +126,6 @@ def _with_undelivered_data() -> set[tuple[int, int]]:
 
 def _other_traffic() -> tuple[bytes, ...]:
     return netfilter.not_tcp(), netfilter.port_not_in_set(PORTS, is_source=True)
-
-
-def _without_data() -> tuple[bytes, ...]:
-    return *netfilter.tcp_without_data(), netfilter.tcp_flag(netfilter.RST)
 
 
 def _accepting(*matches: bytes) -> list[bytes]:

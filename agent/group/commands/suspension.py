@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 from typing import cast
 
-from actions.base import ActionTooLate
+from actions.base import ActionError, ActionTooLate
 from agent.decision.command import Command
 from agent.engines.contract import SupportsSuspension
 from agent.group.commands.lease import HAND_OVER_TIMEOUT_S, arm_fences
@@ -39,7 +39,11 @@ async def suspend(context: ExecutorContext, command: Command) -> str:
     with _killed_on_failure(context):
         await wait_for_future(confirmation, runtime_state.group.terms.fence_budget_s / 4)
         if not confirmation.done():
-            await cast("SupportsSuspension", context.require_service()).suspend()
+            try:
+                await cast("SupportsSuspension", context.require_service()).suspend()
+            except ActionError:
+                if not confirmation.done():  # with thousands of processes, the watchdog may have been faster
+                    raise
         await shielded(confirmation)
     runtime_state.note_suspended(context.clock.now())
     return "suspended the service because the lease expired; it continues if the lease is renewed before another member takes over"
@@ -49,9 +53,10 @@ async def continue_service(context: ExecutorContext, command: Command) -> str:
     """Have the watchdog continue the service under the lease's new deadline, and then reopen the other fences."""
     assert context.watchdog is not None
     runtime_state = context.runtime_state
-    held_lease = runtime_state.held_lease
     since = runtime_state.service.since or context.clock.now()
     with _killed_on_failure(context):
+        await context.wake_clients()
+        held_lease = runtime_state.held_lease
         if held_lease is None or held_lease.deadline is None or held_lease.epoch != command.epoch:
             raise ActionTooLate(f"this node no longer holds the lease of epoch {command.epoch}")
         group = runtime_state.group.name

@@ -51,7 +51,7 @@ def test_rules_are_installed_in_order(port: Port) -> None:
         'tcp sport 5432 oifname "lo" accept',
         "tcp sport 5432 ip daddr 192.0.2.2 ip saddr != 192.0.2.100 accept",
         "tcp sport 5432 ip6 daddr 2001:db8::2 accept",
-        "tcp sport 5432 tcp flags & rst == rst accept",
+        "tcp sport 5432 jump empty_h1",
         "tcp sport 5432 drop",
     ]
 

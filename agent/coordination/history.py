@@ -8,6 +8,7 @@ from bisect import bisect_left
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
+from functools import lru_cache
 from itertools import zip_longest
 
 from agent.coordination.coordinator import Coordinator
@@ -21,6 +22,8 @@ MAX_ENTRIES = 1000
 MIN_RECORDED_OUTAGE_S = 1.0
 """A shorter write outage without a leader change is not written to the history."""
 DELETE_BATCH_SIZE = 60
+PARSED_HISTORIES = 8
+"""An open web UI reads the history every few seconds, and decoding a full one would hold up the event loop each time."""
 VACATED = "vacated"
 """The step that both the old and the new leader record: the release of the lease."""
 PREDECESSOR_SUFFIX = "-before"
@@ -177,7 +180,12 @@ async def read_predecessor_steps(coordinator: Coordinator, group: str, epoch: in
 async def read_history(coordinator: Coordinator, group: str, timeout_s: float = 5.0) -> tuple[HistoryEntry, ...]:
     """Return all readable entries, oldest first."""
     snapshot = await coordinator.read(history_prefix(group), timeout_s)
-    values = {key: stored.value for key, stored in snapshot.entries.items()}
+    return _parse_history(tuple((key, stored.value) for key, stored in snapshot.entries.items()))
+
+
+@lru_cache(PARSED_HISTORIES)
+def _parse_history(stored: tuple[tuple[str, bytes], ...]) -> tuple[HistoryEntry, ...]:
+    values = dict(stored)
     entries = (
         _merge_steps(decode(HistoryEntry, value), values.get(f"{key}{PREDECESSOR_SUFFIX}"))
         for key, value in values.items()

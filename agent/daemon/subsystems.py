@@ -176,6 +176,8 @@ class Subsystems:
         count_run(self._parts.metrics, state)
         is_idle = SKIPPED in state.causes and self._is_check_idle(state.name)
         self._history.record_check(state, is_idle=is_idle, is_uncalled=state.name in self._heartbeats.uncalled)
+        if (since := self._history.inherited_start(state)) is not None:
+            self._scheduler.backdate(state.name, since)
 
     def _silenced_checks(self) -> list[str]:
         return [silence.check for silence in self._silences.active()]

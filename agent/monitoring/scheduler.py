@@ -190,6 +190,10 @@ class Scheduler:
         if self._loop_task is None:
             self._loop_task = start_loop(self._loop, "check scheduler")
 
+    def backdate(self, name: str, since: Instant) -> None:
+        """Record that a check has had its current status since before this agent started."""
+        self._entries[name].state = replace(self._entries[name].state, since=since)
+
     def run_now(self, names: Iterable[str], on_result: Callable[[], None]) -> None:
         """Run those of the checks that this node has and that are not running, in addition to their schedule."""
         for entry in (self._entries[name] for name in names if name in self._entries):

@@ -47,8 +47,14 @@ def check_verdicts(document: StatusDocument) -> tuple[Verdict, ...]:
     return tuple(sorted(problems, key=lambda verdict: urgency(verdict.level))) or tuple(_without_problems(document))
 
 
+def healthy_checks(document: StatusDocument) -> int:
+    """Return the number of healthy checks on all nodes that report."""
+    reporting = (node for node in document.others if node.silent_s is None)
+    return sum(check.status == Status.HEALTHY for check in document.checks) + sum(node.healthy_checks for node in reporting)
+
+
 def _without_problems(document: StatusDocument) -> Iterator[Verdict]:
-    healthy = sum(check.status == Status.HEALTHY for check in document.checks) + sum(node.healthy_checks for node in document.others)
+    healthy = healthy_checks(document)
     not_run = sum(check.last_run_wall_s is None for check in document.checks)
     if healthy:
         headline = f"{pluralise(healthy, 'check')} {'is' if healthy == 1 else 'are'} healthy"

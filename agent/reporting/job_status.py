@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
+
+DRILL_NOTE = re.compile(r", during \w+ drill [0-9a-f]{8,32}\b")
+"""Finds a `drill_note` in the message of a history entry, which is how every version stores it."""
 
 
 class JobOutcome(StrEnum):

@@ -25,6 +25,7 @@ def significant_fields(document: StatusDocument) -> tuple[object, ...]:
             (entry.name, tuple(entry.weights.items()), *((tuple(p.weights.items()), p.problem) for p in entry.proxies))
             for entry in document.traffic
         ),
+        (document.silences, document.remediations),
         (document.coordination.up, watchdog is None or watchdog.alive, len(document.state_problems)),
     )
 

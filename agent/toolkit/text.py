@@ -63,7 +63,7 @@ def format_lsn(lsn: int) -> str:
 
 def size_text(size_bytes: int) -> str:
     """Format a rounded size for display, such as `512 B` or `15.3 MiB`."""
-    for unit, factor in (("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)):
+    for unit, factor in (("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)):
         if size_bytes >= factor:
             return f"{size_bytes / factor:.1f} {unit}"
     return f"{size_bytes} B"

@@ -63,10 +63,23 @@ def format_duration(seconds: float) -> str:
 
 
 def format_elapsed(seconds: float) -> str:
-    """Format a duration for display, like `42 s`, `5 min` or `3 h`."""
+    """Format a duration for display, like `42 s`, `5 min`, `3 h` or `12 days`."""
     if seconds < 120:
         return f"{seconds:.0f} s"
-    return f"{seconds / 60:.0f} min" if seconds < 7200 else f"{seconds / 3600:.0f} h"
+    if seconds < 7200:
+        return f"{seconds / 60:.0f} min"
+    return f"{seconds / 3600:.0f} h" if seconds < 3 * 86400 else f"{seconds / 86400:.0f} days"
+
+
+def format_precisely(seconds: float) -> str:
+    """Format a duration in its two largest units, such as `43m 12s`."""
+    if abs(seconds) < 59.95:
+        return f"{seconds:.1f}s"
+    minutes, whole_seconds = divmod(round(abs(seconds)), 60)
+    hours, minutes = divmod(minutes, 60)
+    days, hours = divmod(hours, 24)
+    text = f"{days}d {hours}h" if days else f"{hours}h {minutes}m" if hours else f"{minutes}m {whole_seconds}s"
+    return f"-{text}" if seconds < 0 else text
 
 
 def format_size(size_bytes: int) -> str:

@@ -1,4 +1,4 @@
-"""Serves the web UI: static files that need no build step and no internet access. Its data comes from /api/v1."""
+"""Serves the web UI: static files that need no build step and no internet access. Its data comes from page_data.py."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from agent.toolkit.threads import in_thread
 
 TYPES = {"html": "text/html", "js": "text/javascript", "css": "text/css", "svg": "image/svg+xml"}
 SCRIPTS = (
-    *("status.js", "source.js", "view.js", "parts.js", "format.js", "charts.js", "banner.js"),
-    *("group.js", "topology.js", "changes.js", "order.js", "gates.js", "remediations.js", "protection.js", "traffic.js"),
-    *("overview.js", "checks.js", "check_row.js", "check_report.js", "measurements.js", "check_groups.js"),
-    *("uptime.js", "uptime_source.js"),
+    *("status.js", "source.js", "view.js", "parts.js", "charts.js", "banner.js", "dialog.js", "requests.js"),
+    *("group.js", "topology.js", "changes.js", "gates.js", "remediations.js", "protection.js", "traffic.js"),
+    *("checks.js", "check_row.js", "check_report.js", "check_groups.js", "uptime.js", "periods.js"),
 )
 ICONS = ("good.svg", "fair.svg", "bad.svg", "unknown.svg")
+ICON_CACHE_S = 365 * 86400
 ASSETS = {name: TYPES[name.partition(".")[2]] for name in ("status.html", "status.css", *SCRIPTS, *ICONS)}
 """The only files that are served, so that a request path is never used as a file path."""
 PRELOAD = ", ".join(f"</static/{name}>; rel=modulepreload" for name in SCRIPTS)
@@ -34,4 +34,6 @@ async def asset(request: web.Request) -> web.Response:
     if name not in ASSETS:
         raise web.HTTPNotFound(text="not found")
     headers = {"Link": PRELOAD} if name == "status.html" else {}
+    if name in ICONS:  # the tab must be able to change its icon while the agent is down
+        headers["Cache-Control"] = f"private, max-age={ICON_CACHE_S}"
     return web.Response(body=await in_thread(_content, name), content_type=ASSETS[name], charset="utf-8", headers=headers)

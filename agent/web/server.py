@@ -24,7 +24,22 @@ from agent.reporting.metrics import Metrics
 from agent.toolkit.errors import CoordinationError, CoordinationRefused, QuorateError, RequestRefused
 from agent.toolkit.security.tls import server_context
 from agent.toolkit.text import size_text
-from agent.web import alerts, api, conditions, gates, heartbeats, jobs, orders, page, patroni_routes, probes, silences, traffic, uptime
+from agent.web import (
+    alerts,
+    api,
+    conditions,
+    gates,
+    heartbeats,
+    jobs,
+    orders,
+    page,
+    page_data,
+    patroni_routes,
+    probes,
+    silences,
+    traffic,
+    uptime,
+)
 from agent.web.access import Access, AccessLevel
 from agent.web.connections import Connection
 from agent.web.live import LiveUpdates
@@ -41,7 +56,6 @@ HANDSHAKE_TIMEOUT_S = 5.0
 SHUTDOWN_TIMEOUT_S = 1.0
 
 _HEADERS = {
-    "Cache-Control": "no-store",
     "X-Content-Type-Options": "nosniff",
     "Content-Security-Policy": "default-src 'self'; frame-ancestors 'none'; form-action 'none'; base-uri 'none'",
     "Referrer-Policy": "no-referrer",
@@ -119,8 +133,7 @@ def make_app(sources: Sources, metrics: Metrics, access: Access, peers: PeerHand
         ("POST", "/api/v1/sentinel-event", AccessLevel.READ, handlers.sentinel_event),
         ("POST", "/api/v1/peers/{group}/promise", AccessLevel.PEER, peers.promise),
         ("POST", "/api/v1/peers/{group}/connections", AccessLevel.PEER, peers.connections),
-        ("GET", "/", AccessLevel.READ, page.asset),
-        ("GET", "/static/{name}", AccessLevel.READ, page.asset),
+        *_page_routes(sources),
     )
     for method, path, level, unguarded in routes:
         read_state = CHANGES[path] if (method != "GET" and level is AccessLevel.WRITE) else None
@@ -131,6 +144,14 @@ def make_app(sources: Sources, metrics: Metrics, access: Access, peers: PeerHand
     app.on_response_prepare.append(_add_headers)
     app.on_shutdown.append(handlers.streams.close_all)
     return app
+
+
+def _page_routes(sources: Sources) -> tuple[Route, ...]:
+    return (
+        ("GET", "/", AccessLevel.READ, page.asset),
+        ("GET", "/static/{name}", AccessLevel.READ, page.asset),
+        ("GET", "/api/v1/page/{view}", AccessLevel.READ, page_data.PageData(sources).read),
+    )
 
 
 def _job_routes(sources: Sources) -> tuple[Route, ...]:
@@ -239,6 +260,7 @@ async def _with_deadline(request: web.Request, handler: Handler) -> web.StreamRe
 async def _add_headers(_request: web.Request, response: web.StreamResponse) -> None:
     """Add the headers that every response has."""
     response.headers.update(_HEADERS)
+    response.headers.setdefault("Cache-Control", "no-store")
 
 
 def _start_deadline(request: web.Request) -> None:

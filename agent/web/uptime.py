@@ -33,7 +33,7 @@ async def read(source: StatusSource, single_flight: SingleFlight, request: web.R
     name = request.query.get("format", "json")
     if name != "json" and name not in CSV_FORMATS:
         raise web.HTTPBadRequest(text=f"format: expected json, {' or '.join(CSV_FORMATS)}")
-    query = _query(request, source.wall_ms(), MAX_OUTAGES if name == "outages-csv" else DEFAULT_OUTAGES)
+    query = parse_query(request, source.wall_ms(), MAX_OUTAGES if name == "outages-csv" else DEFAULT_OUTAGES)
 
     async def build() -> CachedResponse:
         report = await source.uptime(query)
@@ -56,7 +56,7 @@ def _csv_headers(report: UptimeReport, *, lists_outages: bool) -> tuple[tuple[st
     )
 
 
-def _query(request: web.Request, wall_ms: int, default_outages: int) -> UptimeQuery:
+def parse_query(request: web.Request, wall_ms: int, default_outages: int = DEFAULT_OUTAGES) -> UptimeQuery:
     parameters = request.query
     if parameters.keys() - set(PARAMETERS):
         raise web.HTTPBadRequest(text=f"expected only the parameters {', '.join(PARAMETERS)}")

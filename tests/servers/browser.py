@@ -10,6 +10,7 @@ import os
 import shutil
 import subprocess
 import tempfile
+from functools import partial
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
@@ -20,6 +21,7 @@ from tests.servers.one_process import wait_for_startup
 
 RESPONSE_TIMEOUT_S = 60.0
 SHOWN_S = 30.0
+ENTER = "\ue007"
 ARGUMENTS = (
     *("--headless=new", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking"),
     *("--disable-component-update", "--disable-sync", "--hide-scrollbars"),
@@ -103,6 +105,12 @@ class Browser:
         (element_id,) = self._command("POST", "/element", {"using": "css selector", "value": selector}).values()
         self._command("POST", f"/element/{element_id}/click")
 
+    def double_click(self, selector: str) -> None:
+        element = self._command("POST", "/element", {"using": "css selector", "value": selector})
+        click = [{"type": kind, "button": 0} for kind in ("pointerDown", "pointerUp")]
+        actions = [{"type": "pointerMove", "origin": element, "x": 0, "y": 0}, *click, {"type": "pause", "duration": 100}, *click]
+        self._command("POST", "/actions", {"actions": [{"type": "pointer", "id": "mouse", "actions": actions}]})
+
     def type(self, keys: str) -> None:
         """Press these keys, wherever the focus is."""
         actions = [{"type": kind, "value": key} for key in keys for kind in ("keyDown", "keyUp")]
@@ -172,6 +180,12 @@ class Page:
 
     async def press(self, selector: str) -> None:
         await asyncio.to_thread(self._browser.click, selector)
+
+    async def confirm(self) -> None:
+        """Press the open dialog's button, as soon as it takes a confirmation."""
+        await eventually_async(partial(self.run, "return document.querySelector('#order-go').ariaDisabled !== 'true'"))
+        await self.run("document.querySelector('#order-go').focus()")
+        await self.type(ENTER)
 
     async def type(self, keys: str) -> None:
         await asyncio.to_thread(self._browser.type, keys)

@@ -24,7 +24,7 @@ LINK = re.compile(r"\]\(([^()\s]+)\)|<img src=\"([^\"]+)\"")
 PAGE_NAME = re.compile(r"(?<![\w./-])[\w./-]*\w\.md\b")
 ROUTE = re.compile(r'"(GET|POST)", "(/[^"]*)"')
 API = "docs/api.md"
-INTERNAL_ROUTES = {"/static/{name}", "/api/v1/peers/{group}/promise", "/api/v1/peers/{group}/connections"}
+INTERNAL_ROUTES = {"/static/{name}", "/api/v1/page/{view}", "/api/v1/peers/{group}/promise", "/api/v1/peers/{group}/connections"}
 """Routes that are not part of the public API."""
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Sequence
 from datetime import datetime
 from enum import StrEnum
@@ -16,12 +15,12 @@ from agent.cli.options import ClientOptions, LabelOption, client_command, echo, 
 from agent.monitoring.availability.csv_export import omissions, outages_csv, subjects_csv
 from agent.monitoring.availability.period import DEFAULT_PERIOD, parse_period
 from agent.monitoring.availability.report import MAX_OUTAGES, Availability, ObjectiveState, Outage, UptimeReport
+from agent.monitoring.availability.wording import availability_text, budget_text, length_text, objective_text
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import UsageError
 from agent.toolkit.text import pluralise
 from agent.toolkit.time_text import format_time
-
-MIN_GAP_S = 1.0
+from agent.toolkit.units import format_precisely
 
 app = typer.Typer()
 
@@ -114,17 +113,16 @@ def _print(report: UptimeReport, *, lists_outages: bool) -> None:
 
 
 def _subject_row(subject: Availability) -> Sequence[str]:
-    ratio = subject.availability_ratio
     objective = subject.objective
     durations_s = (subject.down_s, subject.unknown_s, subject.maintenance_s, subject.unobserved_s)
     return (
         subject.name,
         subject.node or "(group)",
-        "no data" if ratio is None else f"{math.floor(ratio * 100_000 + 1e-6) / 1000:.3f}%",  # only a ratio of 1 is 100%
-        "" if objective is None else f"{100 * objective.ratio:.9g}% {objective.state}",
-        "" if objective is None else f"{_duration(objective.budget_left_s)} of {_duration(objective.budget_s)}",
+        availability_text(subject),
+        "" if objective is None else objective_text(objective),
+        "" if objective is None else budget_text(objective),
         str(subject.outages),
-        *(_duration(seconds) if seconds else "-" for seconds in durations_s),
+        *(format_precisely(seconds) if seconds else "-" for seconds in durations_s),
     )
 
 
@@ -132,13 +130,7 @@ def _outage_row(outage: Outage) -> Sequence[str]:
     cause = outage.message or outage.cause
     if outage.count > 1:
         cause = f"{outage.count} outages until {_time(outage.end_wall_s)}; the longest: {cause}"
-    span_s = outage.end_wall_s - outage.start_wall_s
-    has_gaps = outage.count == 1 and span_s - outage.down_s >= MIN_GAP_S
-    lasted = f"{_duration(span_s)} ({_duration(outage.down_s)} seen down)" if has_gaps else _duration(outage.down_s)
-    lasted += ", ongoing" if outage.is_ongoing else ""
-    if outage.maintenance_s:
-        lasted = f"{_duration(outage.maintenance_s)}, in a pause"
-    return _time(outage.start_wall_s), lasted, outage.name, outage.node or "(group)", cause
+    return _time(outage.start_wall_s), length_text(outage), outage.name, outage.node or "(group)", cause
 
 
 def _print_table(header: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
@@ -151,14 +143,3 @@ def _print_table(header: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
 
 def _time(wall_s: float) -> str:
     return f"{datetime.fromtimestamp(wall_s).astimezone():%Y-%m-%d %H:%M:%S}"
-
-
-def _duration(seconds: float) -> str:
-    """Format a duration in its two largest units, such as `43m 12s`."""
-    if abs(seconds) < 59.95:
-        return f"{seconds:.1f}s"
-    minutes, whole_seconds = divmod(round(abs(seconds)), 60)
-    hours, minutes = divmod(minutes, 60)
-    days, hours = divmod(hours, 24)
-    text = f"{days}d {hours}h" if days else f"{hours}h {minutes}m" if hours else f"{minutes}m {whole_seconds}s"
-    return f"-{text}" if seconds < 0 else text

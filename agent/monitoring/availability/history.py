@@ -6,6 +6,7 @@ No decision depends on it, so a full or hung disk causes a warning and nothing e
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -18,7 +19,7 @@ from agent.coordination.health_report import UptimeQuery
 from agent.monitoring.availability.calculation import Definition, NodePart, is_selected, node_part
 from agent.monitoring.availability.recorder import Observation, Recorder, Subject
 from agent.monitoring.availability.report import HALF_HOUR_MS, HALF_HOURS, Day
-from agent.monitoring.availability.spans import NO_WRITES, Span, State
+from agent.monitoring.availability.spans import MAX_GAP_IN_OUTAGE_MS, NO_WRITES, Span, State
 from agent.monitoring.availability.store import Changes, Latencies, Store
 from agent.monitoring.availability.timeline import Timeline
 from agent.monitoring.scheduler import CheckState
@@ -66,6 +67,8 @@ class AvailabilityHistory:
         self._warning = RepeatedWarning("checks.history_not_saved", "", clock)
         self.save_error = ""
         self._task: asyncio.Task[None] | None = None
+        self._inherited: dict[str, tuple[State, Instant]] = {}
+        """The state of each check that was failing when the previous agent process ended, and when that had begun."""
 
     def reconfigure(self, configuration: Configuration, checks: Collection[str], groups: Collection[str]) -> None:
         """Record these checks and groups from now on."""
@@ -158,7 +161,31 @@ class AvailabilityHistory:
             self._recorder.set_maintenance(Subject("check", name), now_ms, is_on=name in silenced)
         self._in_maintenance = silenced
 
+    def inherited_start(self, state: CheckState) -> Instant | None:
+        """Return when a check's status began, if this run has confirmed the one from before the agent's start. Call it for each run."""
+        inherited = self._inherited.get(state.name)
+        if inherited is None or state.last is None:
+            return None
+        is_reached = state.status.name == inherited[0].name
+        if is_reached or state.last.status.name != inherited[0].name:
+            del self._inherited[state.name]
+        return inherited[1] if is_reached else None
+
+    async def _read_inherited(self) -> None:
+        store = self._store
+        assert store is not None
+        checks = [subject for subject in self._subjects if subject.kind == "check"]
+        wall_ms = self.wall_ms()
+        now = self._clock.now()
+        with contextlib.suppress(StorageError, JobTimeout):  # the next save reports it
+            spans = await self._thread.run(lambda _: _last_failures(store, checks, wall_ms), READ_TIMEOUT_S)
+            self._inherited = {
+                name: (State.UNHEALTHY if span.is_outage else State.DEGRADED, now.after((span.start_ms - wall_ms) / 1000))
+                for name, span in spans.items()
+            }
+
     async def _tick_regularly(self) -> None:
+        await self._read_inherited()
         async with asyncio.TaskGroup() as saves:
             while True:
                 for tick in range(1, SAVE_EVERY_TICKS + 1):
@@ -236,6 +263,20 @@ class AvailabilityHistory:
         current = self.wall_ms() // HALF_HOUR_MS
         numbers = range(current - HALF_HOURS + 1, current + 1)
         return replace(day, latencies_s=tuple(_mean_s((check, number), (stored, unsaved)) for number in numbers))
+
+
+def _last_failures(store: Store, checks: Sequence[Subject], wall_ms: int) -> dict[str, Span]:
+    """Return the last span of each check that was unhealthy or degraded so recently that a report would join it with a further one."""
+    recent_ms = wall_ms - MAX_GAP_IN_OUTAGE_MS
+
+    def failures(subjects: Sequence[Subject], start_ms: int) -> Iterator[tuple[Subject, Span]]:
+        for subject, timeline in store.read(subjects, start_ms, wall_ms):
+            timeline.join_outages()
+            spans = (span for span in timeline.spans(slice(-1, None)) if span.end_ms >= recent_ms)
+            yield from ((subject, span) for span in spans if span.is_outage or span.state is State.DEGRADED)
+
+    failing = [subject for subject, _ in failures(checks, recent_ms)]  # only these are read in full
+    return {subject.name: span for subject, span in failures(failing, 0)}
 
 
 def _with_unsaved(

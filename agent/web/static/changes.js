@@ -1,82 +1,48 @@
 // A group's history: the time, leader, cause and downtime of each event, and a diagram of the steps of a failover.
 
-import { element, folded, titled, within } from "./parts.js";
-import { absolute, counted, duration, size } from "./format.js";
-import { when } from "./view.js";
+import { element, folded, titled, todo, within } from "./parts.js";
+import { absolute, phrase } from "./view.js";
+import { Source } from "./source.js";
 
-const MAX_EXPANDED = 2;
-const MAX_LISTED = 20;
-const RECENT_S = 86400;
-const PAUSES = { paused: "paused", unpaused: "resumed" };
-const EVENT_LABELS = {
-  formed: "bootstrap on",
-  switchover: "switchover to",
-  back: "write stall on",
-  failover: "forced failover to",
-  recovered: "recovery on",
-  lease_rewritten: "recovery on",
-  reinit: "reinit from",
-};
-const WITHOUT_DOWNTIME = ["paused", "unpaused", "formed", "lease_rewritten", "reinit"];
-const STEPS = { vacated: "lease released" };
+// The history is written shortly after the event, so it counts as complete only after several fetches.
+const REFRESHING = { refresh_ms: 9000, isComplete: ({ fetches }) => fetches >= 3 };
+const sources = new Map();
 
-const isPause = (change) => change.reason in PAUSES;
-const isFailover = (change) => !isPause(change) && change.reason !== "formed" && ![null, change.leader].includes(change.previous_leader);
-
-// Describes the unplanned failovers of the last 24 hours, or returns null. They need investigating even if the group has recovered.
-export function failoversOf(group, changes, wall_s) {
-  const unplanned = changes.filter((change) => isFailover(change) && change.reason !== "switchover");
-  const recent = unplanned.filter((change) => wall_s - change.ended_wall_s < RECENT_S);
-  const last = recent.at(-1);
-  if (!last) return null;
-  const cost = `${duration(last.duration_s)} of downtime${last.lost_bytes ? ` and ${size(last.lost_bytes)} of data lost` : ""}`;
-  const nodes = [...new Set(recent.map((change) => change.previous_leader))].join(" and ");
-  return {
-    headline: `${group.name}: ${counted(recent.length, "failover")} in the last 24 hours`,
-    last: `${last.leader} replaced ${last.previous_leader} as the leader ${when(last.ended_wall_s, wall_s)}, with ${cost}`,
-    cause: `${last.sentence}. Look for the cause in the logs of the server and the agent on ${nodes}`,
-  };
+// Returns the history as `data`, or its `problem`, and in `pause` who has paused the group.
+export function historyOf({ name, seen, level }) {
+  if (!sources.has(name)) sources.set(name, new Source("history", REFRESHING));
+  const { data, problem, isOld } = sources.get(name).read({ name }, JSON.stringify([seen, level]));
+  return { data: isOld ? null : data, problem, pause: seen.paused && data && !isOld ? phrase(data.pause) : "" };
 }
 
-// Describes who paused the group, when and why. Returns an empty string if the history has no such entry.
-export function pauseOf(changes, wall_s) {
-  const last = changes.findLast(isPause);
-  return last?.reason === "paused" ? `Paused ${when(last.ended_wall_s, wall_s)} by ${last.sentence}` : "";
-}
-
-export function changesOf(changes, wall_s) {
-  return changes.slice(-MAX_LISTED).reverse().map((change) => ({ ...change, when: when(change.ended_wall_s, wall_s) }));
-}
-
-export function changesList(name, changes) {
-  const list = (entries) => within("ol", "changes", ...entries.map(changeItem));
-  const earlier = changes.slice(MAX_EXPANDED);
-  return changes.length ? [
+export function changesList(name, { data, problem }) {
+  if (problem) return [element("p", `The history cannot be read: ${problem}.`, "small")];
+  if (!data?.latest.length) return [];
+  const list = (events) => within("ol", "changes", ...events.map(changeItem));
+  return [
     element("h3", "Recent history"),
-    list(changes.slice(0, MAX_EXPANDED)),
-    earlier.length ? folded(`${name} history`, counted(earlier.length, "earlier event"), list(earlier)) : null,
-  ] : [];
+    list(data.latest),
+    data.earlier.length ? folded(`${name} history`, data.earlier_title, list(data.earlier), data.omitted && todo(data.omitted)) : null,
+  ];
 }
 
-function changeItem(change) {
-  const time = titled(element("time", change.when, "small"), absolute(change.ended_wall_s));
-  const event = EVENT_LABELS[change.reason] ?? (isFailover(change) ? "failover to" : "re-election of");
-  const label = PAUSES[change.reason] ?? `${event} ${change.leader}`;
-  const downtime = WITHOUT_DOWNTIME.includes(change.reason) ? null : element("span", `${duration(change.duration_s)} of downtime`);
-  const steps = isFailover(change) && change.steps?.length > 1 ? phases(change.steps) : [];
-  return within("li", null, element("strong", label), downtime, time, element("p", change.sentence, "small"), ...steps);
+function changeItem({ title, downtime, ended, sentence, steps }) {
+  return within(
+    "li", null,
+    element("strong", title), downtime ? element("span", downtime) : null,
+    titled(element("time", phrase([ended]), "small"), absolute(ended.wall_s)),
+    element("p", sentence, "small"), ...(steps.length ? phases(steps) : []),
+  );
 }
 
-// Draws a bar to scale, in which each segment ends with a step. The names are below it, because a segment may be too narrow for one.
+// The names are below the bar, because a segment may be too narrow for one.
 function phases(steps) {
-  const segments = steps.map((step, index) => {
-    const duration_s = Math.max(0, step.at_s - (steps[index - 1]?.at_s ?? 0));
-    const segment = titled(element("span", null, step.name), `${duration(duration_s)} until ${STEPS[step.name] ?? step.name}`);
-    segment.style.width = `${(100 * duration_s) / (steps.at(-1).at_s || 1)}%`;
+  const segments = steps.map(({ name, ratio, help }) => {
+    const segment = titled(element("span", null, name), help);
+    segment.style.width = `${100 * ratio}%`;
     return segment;
   });
-  const stepItem = (step) => element("li", `${STEPS[step.name] ?? step.name} ${duration(step.at_s)}`, step.name);
-  const names = within("ol", "steps", ...steps.map(stepItem));
+  const names = within("ol", "steps", ...steps.map(({ name, text }) => element("li", text, name)));
   names.setAttribute("aria-label", "failover steps, with the time since the last write");
   return [within("div", "phases", ...segments), names];
 }

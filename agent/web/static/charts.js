@@ -1,9 +1,9 @@
 // Small charts: a line, the bar of a period, and a gauge.
 
-import { element, within } from "./parts.js";
-import { absolute, precisely } from "./format.js";
+import { byId, element, within } from "./parts.js";
+import { absolute } from "./view.js";
 
-const SVG = document.getElementById("logo").namespaceURI;
+const SVG = byId("logo").namespaceURI;
 const HEIGHT = 24;
 const WIDTH = 100;
 
@@ -54,10 +54,8 @@ function bars(states, label) {
   return chart("day", 4 * letters.length - 1, label, ...paths);
 }
 
-export function periodBar(states, start_s, end_s) {
+export function periodBar(states, label, start_s, end_s) {
   const period_s = (end_s - start_s) / states.length;
-  const counts = Object.entries(PERIODS).map(([letter, { word }]) => [states.split(letter).length - 1, word]);
-  const label = `periods of ${precisely(period_s)}: ${counts.filter(([count]) => count).map((pair) => pair.join(" ")).join(", ")}`;
   const bar = within("span", null, bars(states, label));
   bar.addEventListener("pointermove", (event) => {
     const box = bar.getBoundingClientRect();

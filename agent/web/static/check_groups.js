@@ -1,20 +1,19 @@
 // Groups the list of checks by the values of a label.
 
 import { element, show, within } from "./parts.js";
-import { counted } from "./format.js";
 import { choose, chosen } from "./view.js";
-import { byName } from "./overview.js";
 
+export const byName = new Intl.Collator("en", { numeric: true }).compare;
 const NO_GROUPS = "-";
 const select = document.getElementById("group-by");
 let headings = new Map();
 
-const valueOf = (row, label) => (Object.hasOwn(row.check.labels ?? {}, label) ? row.check.labels[label] : "");
+const valueOf = (row, label) => (Object.hasOwn(row.labels, label) ? row.labels[label] : "");
 
 // Offers the labels, and returns the chosen one, or "" for no groups. The default is the label that most checks have.
 export function groupingLabel(rows) {
   const counts = new Map();
-  for (const row of rows) for (const name of Object.keys(row.check.labels ?? {})) counts.set(name, (counts.get(name) ?? 0) + 1);
+  for (const row of rows) for (const name of Object.keys(row.labels)) counts.set(name, (counts.get(name) ?? 0) + 1);
   const names = [...counts.keys()].sort((a, other) => counts.get(other) - counts.get(a) || byName(a, other));
   const label = chosen("by") === NO_GROUPS ? "" : (names.find((name) => name === chosen("by")) ?? names[0] ?? "");
   select.hidden = names.length === 0;
@@ -39,7 +38,7 @@ export function groupsOf(rows, label) {
 export function headingOf({ title, rows }) {
   if (!headings.get(title)) headings.set(title, within("h3", "check-group"));
   const healthy = rows.filter((row) => row.status === "healthy").length;
-  const summary = healthy === rows.length ? `${counted(healthy, "healthy check")}` : `${healthy} of ${rows.length} healthy`;
+  const summary = `${healthy} of ${rows.length} healthy`;
   show(headings.get(title), summary, () => [element("span", title), element("span", summary, "small")]);
   return headings.get(title);
 }

@@ -1,16 +1,16 @@
 // The list of all checks of all nodes, with search and filters. It is drawn a page at a time, so that its length does not slow the browser.
 
-import { arrange, button, element, show, STATUS_LEVELS, symbol } from "./parts.js";
-import { counted } from "./format.js";
-import { choose, chosen, when } from "./view.js";
+import { arrange, button, byId, element, show, symbol } from "./parts.js";
+import { choose, chosen, phrase } from "./view.js";
+import { Source } from "./source.js";
 import { barLegend } from "./charts.js";
-import { groupingLabel, groupsOf, headingOf } from "./check_groups.js";
-import { showRow } from "./check_row.js";
-import { overviewOf, STATUSES } from "./overview.js";
+import { byName, groupingLabel, groupsOf, headingOf } from "./check_groups.js";
+import { labelsOf, showRow } from "./check_row.js";
 
 const PAGE = 50;
 const NO_FILTERS = { q: "", status: "", node: "", type: "" };
-const byId = (id) => document.getElementById(id);
+// The agent signals every 5 s. Other nodes publish their checks only after the first request, and a change only after a delay.
+const source = new Source("checks", { refresh_ms: 3500, isComplete: ({ data }, version) => data.is_complete && data.version === version });
 let rowElements = new Map();
 let limit = PAGE;
 let linkedCheck = chosen("check"); // the check that the URL named, until it has been opened
@@ -20,20 +20,22 @@ function filter(changes) {
   choose(changes);
 }
 
-export function showChecks(status, isOffline, uptime) {
-  const { rows, nodes, problem, isLoaded } = overviewOf(status, isOffline);
-  byId("checks").hidden = !status.checks.length && !rows.length && !status.others.some((node) => node.configured_checks);
+export function showChecks(status, uptime) {
+  const { data, problem, isOld } = source.read({}, status.checks_version);
+  const rows = (data?.rows ?? []).sort((a, b) => a.rank - b.rank || byName(a.name, b.name) || byName(a.node, b.node));
+  byId("checks").hidden = !status.has_checks && !rows.length;
+  byId("checks").classList.toggle("old", isOld);
   const searchResults = rows.filter(matcher());
-  const matching = searchResults.filter((row) => ["", row.status].includes(chosen("status")));
-  showStatuses(searchResults);
-  showOptions("node", "All nodes", nodes.map((node) => node.node));
-  showOptions("type", "All types", rows.map((row) => row.check.kind));
-  const notes = isOffline ? [] : [problem && `The list may be incomplete: ${problem}`, ...nodes.flatMap((node) => notesOf(node, status))];
-  show(byId("check-notes"), notes, () => notes.filter(Boolean).map((note) => element("p", `${note}.`, "notice fair")));
+  const matching = searchResults.filter((row) => !chosen("status") || row.filters.includes(chosen("status")));
+  showStatuses(searchResults, data?.statuses ?? []);
+  showOptions("node", "All nodes", rows.map((row) => row.node));
+  showOptions("type", "All types", rows.map((row) => row.kind));
+  const notes = problem ? [`The checks cannot be read: ${problem}`] : (data?.notes ?? []).map(phrase);
+  show(byId("check-notes"), notes, () => notes.map((note) => element("p", `${note}.`, "notice fair")));
   showRows(groupsOf(matching, groupingLabel(rows)), status, uptime);
-  const count = `${rowElements.size < rows.length ? `${rowElements.size} of ` : ""}${counted(rows.length, "check")}`;
   const matches = matching.length < rows.length && rowElements.size < matching.length ? ` (${matching.length} match)` : "";
-  show(byId("check-count"), [isLoaded, count, matches], () => [isLoaded ? count + matches : "Loading"]);
+  const count = data === null ? (problem ? "" : "Loading") : `Showing ${rowElements.size} of ${rows.length}${matches}`;
+  show(byId("check-count"), count, () => [count]);
   byId("more").hidden = rowElements.size >= matching.length;
   byId("clear").hidden = !Object.keys(NO_FILTERS).some(chosen);
 }
@@ -41,31 +43,22 @@ export function showChecks(status, isOffline, uptime) {
 // Every word of the search must occur in the name, node, type, message, causes or labels.
 function matcher() {
   const terms = chosen("q").toLowerCase().split(/\s+/).filter(Boolean);
-  const [name, kind] = [chosen("node"), chosen("type")];
-  return ({ check, node }) => {
-    if ((name && name !== node.node) || (kind && kind !== check.kind)) return false;
-    const labels = Object.entries(check.labels ?? {}).map((pair) => pair.join("="));
-    const text = terms.length ? [check.name, node.node, check.kind, check.sentence, ...check.causes, ...labels].join(" ").toLowerCase() : "";
+  const [node, kind] = [chosen("node"), chosen("type")];
+  return (row) => {
+    if ((node && node !== row.node) || (kind && kind !== row.kind)) return false;
+    const text = terms.length ? [row.name, row.node, row.kind, row.message, ...row.causes, ...labelsOf(row)].join(" ").toLowerCase() : "";
     return terms.every((term) => text.includes(term));
   };
 }
 
-function notesOf(node, { wall_s }) {
-  const age = node.wall_s === null ? "" : `. Its rows are stale (updated ${when(node.wall_s, wall_s)})`;
-  const reason = node.isSilent ? `${node.node} does not report its checks` : `Waiting for the checks of ${node.node}`;
-  return [
-    node.is_current ? "" : reason + age,
-    node.omitted ? `${counted(node.omitted, "check")} of ${node.node} did not fit into its report. Its own page lists them all` : "",
-  ];
-}
-
-function showStatuses(rows) {
-  const counts = STATUSES.map((status) => [status, rows.filter((row) => row.status === status).length]);
+// Each button says how many of the search's results it would show.
+function showStatuses(rows, statuses) {
+  const counts = statuses.map(([status, level]) => [status, rows.filter((row) => row.filters.includes(status)).length, level]);
   const options = [["", rows.length], ...counts.filter(([status, count]) => count || status === chosen("status"))];
-  show(byId("statuses"), [options, chosen("status")], () => options.map(([status, count]) => {
+  show(byId("statuses"), [options, chosen("status")], () => options.map(([status, count, level]) => {
     const toggle = () => filter({ status: status === chosen("status") ? "" : status });
     const toggleButton = button(status ? `${count} ${status}` : `All ${count}`, toggle);
-    if (status) toggleButton.prepend(symbol(STATUS_LEVELS[status] ?? status));
+    if (status) toggleButton.prepend(symbol(level));
     toggleButton.dataset.name = status || "all";
     toggleButton.setAttribute("aria-pressed", status === chosen("status"));
     return toggleButton;
@@ -82,13 +75,11 @@ function showOptions(name, allLabel, values) {
 // A row that is open or has the focus stays, even if a change of status moves it beyond the page.
 function showRows(groups, status, uptime) {
   const rows = groups.flatMap((group) => group.rows);
-  const figures = new Map(uptime?.subjects.map((subject) => [`${subject.node}/${subject.name}`, subject]));
   const target = linkedCheck ? rows.find((row) => row.key === `${status.node}/${linkedCheck}`) : undefined;
   const isInUse = (rowElement) => rowElement !== undefined && (rowElement.open || rowElement.contains(document.activeElement));
   const worstFirst = [...rows].sort((a, other) => a.rank - other.rank); // the healthy rows of one group must not displace a problem
   const page = worstFirst.filter((row, index) => index < limit || row === target || isInUse(rowElements.get(row.key)));
-  const draw = (row) => showRow(rowElements.get(row.key), { ...row, uptime, figures: figures.get(row.key) ?? null }, status.wall_s);
-  rowElements = new Map(page.map((row) => [row.key, draw(row)]));
+  rowElements = new Map(page.map((row) => [row.key, showRow(rowElements.get(row.key), row, uptime)]));
   arrange(byId("check-rows"), groups.flatMap((group) => {
     const shown = group.rows.map((row) => rowElements.get(row.key)).filter(Boolean);
     return group.title && shown.length ? [headingOf(group), ...shown] : shown;
@@ -99,6 +90,7 @@ function showRows(groups, status, uptime) {
   rowElements.get(target.key).firstChild.focus();
 }
 
+source.read({}, null); // the first request does not wait for the status
 byId("legend").append(...barLegend());
 byId("search").value = chosen("q");
 byId("search").addEventListener("input", (event) => filter({ q: event.target.value }));

@@ -1,5 +1,9 @@
 // Building blocks of the web UI. Text is inserted with textContent only, never as HTML, because it comes from servers and users.
 
+import { phrase, showsAbsoluteTimes } from "./view.js";
+
+export const byId = (id) => document.getElementById(id);
+
 export function element(tag, text, className) {
   const node = document.createElement(tag);
   if (text !== undefined && text !== null) node.textContent = String(text);
@@ -13,7 +17,11 @@ export function within(tag, className, ...children) {
   return node;
 }
 
-export const STATUS_LEVELS = { healthy: "good", degraded: "fair", unhealthy: "bad", unknown: "unknown" };
+export const paragraph = ({ text, style }) => element("p", phrase(text), style);
+
+export const value = ({ name, text, style, help }) => (
+  titled(within("span", "value", element("span", name), " ", element("b", phrase(text), style)), help)
+);
 
 // Each level has its own shape, so that colour is never the only sign.
 export function symbol(level) {
@@ -45,7 +53,7 @@ const shownKeys = new WeakMap();
 const nameOf = (node) => node.dataset.name ?? node.getAttribute("aria-label") ?? node.textContent;
 
 export function show(container, data, build) {
-  const key = JSON.stringify(data);
+  const key = JSON.stringify([data, showsAbsoluteTimes()]);
   if (shownKeys.get(container) === key) return;
   shownKeys.set(container, key);
   const open = new Set([...container.querySelectorAll("details[open]")].map(nameOf));
@@ -58,7 +66,7 @@ export function show(container, data, build) {
 
 // Shows a section of the page, or hides it while `data` is null.
 export function section(id, data, build) {
-  const container = document.getElementById(id);
+  const container = byId(id);
   container.hidden = data === null;
   show(container, data, data === null ? () => [] : build);
 }
@@ -78,7 +86,7 @@ export function button(label, onClick) {
 }
 
 // The clipboard API needs TLS or localhost. Elsewhere the selection is copied.
-export function copied(command) {
+function copied(command) {
   const text = element("code", command);
   const copy = button("copy", async () => {
     getSelection().selectAllChildren(text);
@@ -90,7 +98,7 @@ export function copied(command) {
 }
 
 // Builds a recommended action and its command.
-export function todo(description, command, ...more) {
-  const sentence = `${description}${command ? ":" : "."}`;
-  return within("div", "step", element("p", sentence), command ? copied(command) : null, ...more);
+export function todo({ words, command, note }, ...more) {
+  const sentence = element("p", `${words}${command ? ":" : "."}`);
+  return within("div", "step", sentence, command ? copied(command) : null, note ? element("p", `${note}.`) : null, ...more);
 }

@@ -1,44 +1,28 @@
-// Remediation runs: those in progress, those that wait for approval, and those that ended recently.
+// Remediation runs: those in progress, and those that ended recently. The banner shows those that wait for approval, and a pause.
 
-import { button, element, folded, section, symbol, todo, within } from "./parts.js";
-import { when } from "./view.js";
-import { askToApprove } from "./order.js";
+import { button, byId, element, folded, section, show, symbol, todo, within } from "./parts.js";
+import { phrase } from "./view.js";
+import { Source } from "./source.js";
+import { askToApprove } from "./requests.js";
 
-const ENDED = { helped: "good", "not needed": "good", "dry run": "fair", "gave up": "bad" };
-const LABELS = { open: "pending", asks: "approval needed", helped: "fixed" };
-const DAY_S = 86400;
+const source = new Source("remediations", { refresh_ms: 9000 });
 
-// Returns the runs that wait for approval. The banner shows them.
-export const asking = (runs) => runs.filter((run) => run.state === "asks");
-
-export function asked(run) {
-  const approve = button("Approve…", () => askToApprove(run));
-  const description = `Approval needed for ${run.remediation} on ${run.node} (alert ${run.alert})`;
-  const step = todo(description, `quorate remediation approve ${run.identity}`, approve);
-  step.classList.add("fair");
-  return step;
-}
-
-export function showRemediations(runs, wall_s) {
-  const recent = runs.filter((run) => !(run.state in ENDED) || wall_s - run.arrived_wall_s < DAY_S);
-  const rows = recent.map((run) => ({ ...run, when: when(run.arrived_wall_s, wall_s) }));
-  const open = rows.filter((run) => !(run.state in ENDED));
-  const ended = rows.filter((run) => run.state in ENDED);
-  section("remediations", rows.length ? rows : null, () => [
+export function showRemediations({ runs_version, remediations_pause }) {
+  const { data, isOld } = source.read({}, runs_version);
+  const runs = isOld ? null : data;
+  const approvals = runs?.approvals ?? [];
+  show(byId("approvals"), [remediations_pause, approvals], () => [
+    remediations_pause && todo(remediations_pause),
+    ...approvals.map((approval) => todo(approval.step, button("Approve…", () => askToApprove(approval)))),
+  ]);
+  section("remediations", runs?.open.length || runs?.ended.length ? runs : null, () => [
     element("h2", "Remediations"),
-    within("ul", "lines", ...open.map(line)),
-    ended.length ? folded("ended remediations", `${ended.length} finished today`, within("ul", "lines", ...ended.map(line))) : null,
+    within("ul", "lines", ...runs.open.map(line)),
+    runs.ended.length ? folded("ended remediations", runs.ended_title, within("ul", "lines", ...runs.ended.map(line))) : null,
   ]);
 }
 
-function line(run) {
-  const hasFailed = run.state === "not needed" && run.failed_steps;
-  const level = hasFailed ? "fair" : ENDED[run.state] ?? "fair";
-  const approver = run.approved_by ? element("span", `approved by ${run.approved_by}`, "small") : null;
-  const state = element("span", hasFailed ? "step failed" : run.is_unconfirmed ? "ended" : LABELS[run.state] ?? run.state, level);
-  return within(
-    "li", null, symbol(level), element("strong", `${run.remediation} on ${run.node}`), state,
-    element("span", `${run.alert}, ${run.when}`, "small"), element("span", run.sentence, "small"), approver,
-    ...(run.earlier ?? []).map((earlier) => element("span", `earlier run: ${earlier.sentence}`, "small")),
-  );
+function line({ name, label, level, notes }) {
+  const details = notes.map((note) => element("span", phrase(note), "small"));
+  return within("li", null, symbol(level), element("strong", name), element("span", label, level), ...details);
 }

@@ -1,118 +1,84 @@
-// Entry point of an agent's web UI.
+// Entry point of an agent's web UI. The agent supplies every figure, verdict and sentence (agent/web/views), and the scripts lay them out.
 
-import { arrange, element, link, show } from "./parts.js";
-import { lasting } from "./format.js";
-import { choose, showsAbsoluteTimes } from "./view.js";
-import { follow, get, problemOf } from "./source.js";
-import { showBanner, showLevel, verdictsOf } from "./banner.js";
+import { arrange, byId, element, link, show } from "./parts.js";
+import { absolute, choose, showsAbsoluteTimes } from "./view.js";
+import { follow, readStatus } from "./source.js";
+import { showBanner, showLevel } from "./banner.js";
+import { historyOf } from "./changes.js";
 import { showChecks } from "./checks.js";
 import { showGates } from "./gates.js";
 import { showGroup } from "./group.js";
 import { showTraffic } from "./traffic.js";
 import { showUptime } from "./uptime.js";
-import { refreshOverview } from "./overview.js";
-import { asking, showRemediations } from "./remediations.js";
+import { showRemediations } from "./remediations.js";
 
-const CACHE_MS = 10000; // the minimum interval between requests that the agent passes on to the coordinator
-const HISTORY_FETCHES = 3; // how often the history is fetched in quick succession after a change
-const histories = new Map();
-const runs = { at: 0, entries: [] };
-const timesButton = document.getElementById("times");
 let lastResponseAt = null;
-let lastStatus = null;
+let status = null;
 let connectionError = "";
 
-// The history is written shortly after the event, so it counts as complete only after several fetches.
-const isHistoryComplete = (group) => histories.get(group.name)?.times >= HISTORY_FETCHES;
-
-async function refreshHistory(group) {
-  const cached = histories.get(group.name) ?? { key: "", at: 0, times: 0, entries: [], isAsked: false };
-  const key = `${group.epoch} ${group.paused}`;
-  if (cached.isAsked || (cached.key === key && cached.times >= HISTORY_FETCHES && Date.now() - cached.at < CACHE_MS)) return;
-  histories.set(group.name, { ...cached, isAsked: true });
-  const entries = await get(`/api/v1/history/${encodeURIComponent(group.name)}`).catch(() => cached.entries);
-  histories.set(group.name, { key, at: Date.now(), times: cached.key === key ? cached.times + 1 : 1, entries, isAsked: false });
-}
-
-async function refreshRuns() {
-  if (Date.now() - runs.at < CACHE_MS) return;
-  runs.at = Date.now();
-  runs.entries = await get("/api/v1/remediations").catch(() => runs.entries);
-}
-
-function showNode(status) {
-  const problems = [...status.state_problems];
-  if (!status.coordination.up) problems.unshift(`${status.node} cannot reach the coordinator (${status.coordination.description})`);
-  if (status.watchdog && !status.watchdog.alive) problems.unshift("The watchdog is not responding, so this node cannot be the primary");
-  const others = status.others.filter((node) => node.version && node.version !== status.version);
-  const versions = [`quorate ${status.version}`, ...others.map((node) => `${node.version} on ${node.name}`)].join(", ");
-  document.getElementById("here").textContent = status.node;
-  show(document.getElementById("node-problems"), problems, () => problems.map((problem) => element("p", `${problem}.`, "notice bad")));
-  show(document.getElementById("node"), [status.node, versions], () => [
-    `As seen by ${status.node} · ${versions} · times in ${Intl.DateTimeFormat().resolvedOptions().timeZone}`,
+function showNode({ node, versions, problems }) {
+  byId("here").textContent = node;
+  show(byId("node-problems"), problems, () => problems.map((problem) => element("p", `${problem}.`, "notice bad")));
+  show(byId("node"), [node, versions], () => [
+    `As seen by ${node} · ${versions} · times in ${Intl.DateTimeFormat().resolvedOptions().timeZone}`,
   ]);
 }
 
 function showStatus() {
-  if (lastStatus === null) return;
-  const historyOf = (group) => histories.get(group.name)?.entries ?? [];
-  const verdicts = verdictsOf(lastStatus);
-  showBanner(verdicts, lastStatus, historyOf, asking(runs.entries));
-  const groups = verdicts.map((verdict) => verdict.group).filter(Boolean);
-  const cards = groups.map((group) => showGroup(group, historyOf(group), lastStatus, group === verdicts[0].group));
-  arrange(document.getElementById("groups"), cards);
-  showRemediations(runs.entries, lastStatus.wall_s);
-  showChecks(
-    connectionError ? { ...lastStatus, wall_s: lastStatus.wall_s + (Date.now() - lastResponseAt) / 1000 } : lastStatus,
-    connectionError !== "",
-    showUptime(lastStatus),
-  );
-  showTraffic(lastStatus);
-  showGates(lastStatus);
-  showNode(lastStatus);
-  if (!connectionError) showLevel(verdicts, lastStatus);
+  const histories = new Map(status.groups.map((group) => [group.name, historyOf(group)]));
+  showBanner(status.banner, histories);
+  arrange(byId("groups"), status.groups.map((group) => showGroup(group, histories.get(group.name))));
+  showRemediations(status);
+  showChecks(status, showUptime(status));
+  showTraffic(status.traffic);
+  showGates(status);
+  showNode(status);
+  showLevel(status.banner.level, status.banner.title);
 }
 
-// Old data must never look current.
+// Without an answer nothing is known, so the last status is hidden unless the reader asks for it.
 function showConnectionError() {
-  document.getElementById("silence").hidden = !connectionError;
-  document.body.classList.toggle("old", Boolean(connectionError));
-  if (!connectionError) return;
-  show(document.getElementById("silent"), connectionError, () => [element("span", `${connectionError}. `)]);
-  const age = lastResponseAt === null ? "" : `The data below is ${lasting((Date.now() - lastResponseAt) / 1000)} old.`;
-  document.getElementById("age").textContent = age;
-  const pages = (lastStatus?.others ?? []).filter((node) => node.page).map((node) => [node.name, node.page]);
-  show(document.getElementById("elsewhere"), pages, () => pages.length ? ["Try another node:", ...pages.map((page) => link(...page))] : []);
-  showLevel([{ level: "unknown", sentence: connectionError }]);
+  byId("offline").hidden = !connectionError;
+  document.querySelector("main").classList.toggle("old", Boolean(connectionError));
+  byId("outdated").hidden = status === null;
+  if (!connectionError) {
+    byId("outdated").setAttribute("aria-pressed", false);
+    return;
+  }
+  show(byId("cause"), connectionError, () => [`The status is unknown. ${connectionError}.`]);
+  show(byId("outdated"), lastResponseAt, () => [`Show the outdated status of ${absolute(lastResponseAt / 1000)}`]);
+  const pages = status?.pages ?? [];
+  show(byId("elsewhere"), pages, () => pages.length ? ["Try another node:", ...pages.map((page) => link(...page))] : []);
+  show(byId("said"), null, () => []);
+  showLevel("unknown", connectionError);
 }
 
 function showAll() {
-  timesButton.setAttribute("aria-pressed", showsAbsoluteTimes());
+  byId("times").setAttribute("aria-pressed", showsAbsoluteTimes());
   try {
-    showStatus();
+    if (status !== null && !connectionError) showStatus();
   } catch (error) { // for example, the agent was replaced by another version
-    connectionError ||= `This page cannot show the agent's status (${error.message}). Reload it`;
+    connectionError = `This page cannot show the agent's status (${error.message}). Reload it`;
   }
   showConnectionError();
 }
 
-// Returns whether to poll again soon. The page never waits for the coordinator, which may be down too.
+const ADVICE = { 401: "Reload the page to sign in again", 403: "Sign in with another token", 404: "The agent may be older. Reload the page" };
+
+// The page never waits for the coordinator, which may be down too.
 async function refresh() {
   try {
-    lastStatus = await get("/api/v1/status");
+    status = await readStatus();
     lastResponseAt = Date.now();
     connectionError = "";
-    refreshOverview(lastStatus, showAll);
-    showAll();
-    Promise.all([...lastStatus.groups.map(refreshHistory), refreshRuns()]).then(showAll);
-    return !lastStatus.groups.every(isHistoryComplete);
   } catch (error) {
-    connectionError = problemOf(error);
-    showAll();
-    return true;
+    connectionError = error.status in ADVICE ? `The agent has refused this page (${error.message}). ${ADVICE[error.status]}` : error.message;
   }
+  showAll();
+  return Boolean(connectionError);
 }
 
-timesButton.addEventListener("click", () => choose({ times: showsAbsoluteTimes() ? "" : "absolute" }));
-document.addEventListener("choice", showAll);
+byId("times").addEventListener("click", () => choose({ times: showsAbsoluteTimes() ? "" : "absolute" }));
+byId("outdated").addEventListener("click", ({ target }) => target.setAttribute("aria-pressed", target.ariaPressed !== "true"));
+document.addEventListener("redraw", showAll);
 follow(refresh);

@@ -1,57 +1,34 @@
 // The traffic splits: the desired weights as a bar, the health of each side, each proxy's actual weights, and the open rollout.
 
-import { element, section, symbol, todo, within } from "./parts.js";
-import { jobOf, jobParts } from "./protection.js";
-import { when } from "./view.js";
+import { element, paragraph, section, symbol, within } from "./parts.js";
+import { jobParts } from "./protection.js";
 
-const weightsText = (weights) => Object.entries(weights).map(([side, weight]) => `${side} ${weight} %`).join(", ") || "unknown";
+const MIN_LABELLED_WEIGHT = 20;
 
-export function showTraffic(status) {
-  const splits = (status.traffic ?? []).map((split) => {
-    const last = status.jobs.kinds.find((kind) => kind.subject === split.name)?.last;
-    const lastRollout = last ? `Last rollout ${when(last.ended_wall_s, status.wall_s)}, ${last.outcome}: ${last.sentence}` : "";
-    return { ...split, open: jobOf(status, split.name, status.wall_s), lastRollout };
-  });
+export function showTraffic(splits) {
   section("traffic", splits.length ? splits : null, () => [element("h2", "Traffic"), ...splits.map(parts)]);
 }
 
-function parts(split) {
-  const balance = split.is_overridden ? "balance is overridden" : "follows the checks";
-  const mode = split.is_balanced ? balance : split.active === null ? "" : `${split.active} is active`;
+function parts({ name, mode, weights, rows, job, lines }) {
   return within(
     "div", "split",
-    within("p", null, element("strong", split.name), element("span", ` ${mode}`, "small")),
-    bar(split.sides),
-    within("ul", "lines", ...split.sides.map(sideLine), ...split.proxies.map(proxyLine)),
-    ...jobParts(split.open).filter((part) => part?.tagName !== "PROGRESS"),
-    split.open?.can_abort ? todo("To roll back", `quorate job abort ${split.open.identity}`) : null,
-    split.lastRollout && !split.open ? element("p", split.lastRollout, "small") : null,
+    within("p", null, element("strong", name), element("span", ` ${mode}`, "small")),
+    bar(weights),
+    within("ul", "lines", ...rows.map(line)),
+    ...jobParts(job),
+    ...lines.map(paragraph),
   );
 }
 
+const line = ({ name, level, text, style }) => within("li", null, symbol(level), element("strong", name), element("span", text, style));
+
 // The bar is hidden from screen readers, because the lines below it have the same information as text.
-function bar(sides) {
-  const container = within("div", "weights", ...sides.map((side, index) => {
-    const part = element("span", side.weight >= 20 ? `${side.name} ${side.weight} %` : "", index ? "second" : "first");
-    part.style.width = `${side.weight ?? 0}%`;
+function bar(weights) {
+  const container = within("div", "weights", ...weights.map(([side, weight], index) => {
+    const part = element("span", weight >= MIN_LABELLED_WEIGHT ? `${side} ${weight} %` : "", index ? "second" : "first");
+    part.style.width = `${weight}%`;
     return part;
   }));
   container.setAttribute("aria-hidden", "true");
   return container;
-}
-
-function sideLine(side) {
-  const level = side.is_healthy ? "good" : side.is_healthy === false && side.weight ? "bad" : "unknown";
-  const healthy = side.is_recovering ? "healthy again, returning in steps" : "healthy";
-  const health = side.is_healthy ? healthy : `${side.is_healthy === null ? "unknown" : "unhealthy"} (${side.sentence})`;
-  const last = side.last_rollout;
-  const version = last ? `; last rollout: ${last.why || last.job}${last.outcome && ` (${last.outcome})`}` : "";
-  return within("li", null, symbol(level), element("strong", side.name), element("span", `${side.weight ?? "?"} %, ${health}${version}`));
-}
-
-function proxyLine(proxy) {
-  const level = proxy.outage ? "bad" : proxy.problem ? "fair" : proxy.is_reporting ? "good" : "unknown";
-  const remark = proxy.problem || (proxy.is_reporting ? "" : "last report");
-  const text = element("span", `${weightsText(proxy.weights)}${remark && ` (${remark})`}`, proxy.problem ? level : null);
-  return within("li", null, symbol(level), element("strong", `proxy on ${proxy.node}`), text);
 }

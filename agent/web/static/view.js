@@ -1,12 +1,12 @@
 // The reader's choices: search, filters, the open check and the form of times. They are kept in the URL, so that a view can be shared.
 
-import { absolute, lasting } from "./format.js";
-
 const choices = new URLSearchParams(location.search);
 const URL_DELAY_MS = 200; // browsers limit how often a page may change its URL
 let timer = null;
 
 export const chosen = (name) => choices.get(name) ?? "";
+
+export const redraw = () => document.dispatchEvent(new Event("redraw"));
 
 export function choose(changes) {
   for (const [name, value] of Object.entries(changes)) {
@@ -15,17 +15,22 @@ export function choose(changes) {
   }
   clearTimeout(timer);
   timer = setTimeout(() => history.replaceState(null, "", `${location.pathname}${String(choices) && "?"}${choices}`), URL_DELAY_MS);
-  document.dispatchEvent(new Event("choice"));
+  redraw();
 }
 
 export const showsAbsoluteTimes = () => chosen("times") === "absolute";
 
-const age = (then_s, now_s) => lasting(Math.max(0, now_s - then_s));
+const padded = (number) => String(number).padStart(2, "0");
 
-// Formats a past time. Another node's clock may put it slightly into the future.
-export const when = (then_s, now_s) => (showsAbsoluteTimes() ? absolute(then_s) : `${age(then_s, now_s)} ago`);
+// Formats a time in the browser's time zone, with the fields in ISO 8601 order.
+export function absolute(wall_s) {
+  const date = new Date(wall_s * 1000);
+  if (Number.isNaN(date.getTime())) return String(wall_s);
+  const day = [date.getFullYear(), date.getMonth() + 1, date.getDate()].map(padded).join("-");
+  return `${day} ${[date.getHours(), date.getMinutes(), date.getSeconds()].map(padded).join(":")}`;
+}
 
-export const since = (then_s, now_s) => (showsAbsoluteTimes() ? `since ${absolute(then_s)}` : `for ${age(then_s, now_s)}`);
+const momentText = ({ wall_s, relative, prefix = "" }) => (relative && !showsAbsoluteTimes() ? relative : prefix + absolute(wall_s));
 
-// Formats a time in the past or the future.
-export const moment = (then_s, now_s) => (then_s > now_s && !showsAbsoluteTimes() ? `in ${age(now_s, then_s)}` : when(then_s, now_s));
+// Returns the text of one of the agent's phrases, which consist of texts and moments.
+export const phrase = (parts) => parts.map((part) => (typeof part === "string" ? part : momentText(part))).join("");

@@ -52,10 +52,10 @@ async def test_the_page_and_the_metrics_show_backups_drills_and_jobs(postgres_bi
             backups, kill, restored, switched = await page.texts(".protection li")
             assert re.match(rf"Last backup .* ago, full, [\d.]+ MiB restorable: {TIME} to {TIME}", backups), backups
             assert re.fullmatch(r"Kill drill never run next \d{4}-0[23]-\d\d .*", kill), kill
-            assert re.match(
-                r"Restore drill passed .* RTO [\d.]+ m?s \(objective 15 min\) · RPO [\d.]+ m?s \(objective 2 min\)", restored
-            ), restored
-            assert re.match(r"Switchover drill passed .* RTO [\d.]+ m?s \(objective 30 s\) · RPO 0 s \(objective 0 s\)", switched), switched
+            assert re.match(r"Restore drill passed .* RTO [\d.]+ m?s \(objective 15m\) · RPO [\d.]+ m?s \(objective 2m\)", restored), (
+                restored
+            )
+            assert re.match(r"Switchover drill passed .* RTO [\d.]+ m?s \(objective 30s\) · RPO 0 s \(objective 0s\)", switched), switched
             for width, height in ((360, 740), (1280, 800)):
                 await asyncio.to_thread(browser.size, width, height)
                 assert not await page.run("return document.documentElement.scrollWidth > innerWidth")

@@ -18,12 +18,11 @@ from agent.reporting.status import CheckStatus, OtherCheck, OtherNode, StatusDoc
 from checks.base import Unit
 from checks.measuring import HEADROOM, Description, Sample, describe
 from tests.polling import eventually_async
-from tests.servers.browser import Browser, Page
+from tests.servers.browser import ENTER, Browser, Page
 from tests.unit.agent.reporting.samples import WALL_S, check_status, document
 from tests.unit.agent.web.fake_agent import FakeAgent, serving
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]
-ENTER = "\ue007"
 HOSTILE = "<img/src=x/onerror=document.title=1>" + "W" * 80
 NAMES = ".check .name strong"
 DESCRIPTIONS = (
@@ -129,7 +128,7 @@ async def test_list_shows_healthy_checks_and_updates_when_they_fail(ui: WebUi, w
     assert await page.tab() == ("good", "✔ 3 checks are healthy")
     await page.wait_for_text(".availability", "%")
     assert await page.texts(".value") == ["disk 25% free", "size 3.0 MiB", "wait 250 ms", "expiry in 3 days", "jobs (mail) 1,200"]
-    assert (await page.text(".latency"), await page.text(".availability")) == ("2.0 ms", "99.99%")
+    assert (await page.text(".latency"), await page.text(".availability")) == ("2.0 ms", "99.999%")
     assert await page.run("const bar = document.querySelector('.gauge'); return bar.firstChild.offsetWidth / bar.offsetWidth") == 0.25
     assert await page.run("return document.querySelector('.line path:last-child').getAttribute('d')") == "M0.0 1.9L100.0 13.0h0"
     bars = await page.run(
@@ -239,16 +238,16 @@ async def test_a_failing_check_is_listed_although_its_node_publishes_no_overview
 async def test_period_applies_to_the_figures_the_outages_and_the_downloads(ui: WebUi, width: int) -> None:
     ui.nodes.objective = Objective(0.999, ObjectiveState.MISSED, 2592, -61)
     page = await ui.open("?check=db", width)
-    await page.wait_for_text(".check .availability", "99.99%")
+    await page.wait_for_text(".check .availability", "99.999%")
     await page.press("#period option[value='30d']")
-    await page.wait_for_text(".check .availability", "50%")
-    assert (await page.texts(".check .result .value"))[:2] == ["objective 99.9% missed", "error budget exceeded by 1 min 1 s"]
-    await page.wait_for_texts(".check .outages :is(b, span)", ["1 min 30 s", HOSTILE])
+    await page.wait_for_text(".check .availability", "50.000%")
+    assert (await page.texts(".check .result .value"))[:2] == ["objective 99.9% missed", "budget left -1m 1s of 43m 12s"]
+    await page.wait_for_texts(".check .outages :is(b, span)", ["1m 30s", HOSTILE])
     assert await page.run("return document.querySelector('#downloads a').search") == "?period=30d&format=csv"
     assert await horizontal_overflow(page) == 0
 
     page = await ui.open("?period=2026-02-01..2026-02-28", width)
-    await page.wait_for_text(".check .availability", "50%")
+    await page.wait_for_text(".check .availability", "50.000%")
     query = ui.nodes.uptime_queries[-1]
     assert (query.start_ms, query.end_ms - query.start_ms, query.bars) == (
         1000 * time.mktime((2026, 2, 1, *[0] * 5, -1)),
@@ -273,3 +272,16 @@ async def test_labels_group_the_checks_and_a_silenced_check_is_no_incident(ui: W
     await page.press("#order-leave")
     await page.press("#group-by option[value='-']")
     await page.wait_for_texts(listed, ["disk", "shop", "db"])
+
+
+async def test_silence_of_a_healthy_check_and_long_names_are_legible_on_a_phone(ui: WebUi) -> None:
+    ui.nodes.local_checks = (replace(SHOP, name="paymentgatewayfrankfurt", kind="cloudspace"),)
+    await ui.nodes.silences.start(["paymentgatewayfrankfurt"], WALL_S + 1200, "anna", "the provider moves to a new data centre")
+    page = await ui.open(width=360)
+    await page.wait_for_texts("#statuses button", ["All 2", "1 silenced", "2 healthy"])
+    assert await page.text(".silence") == "silenced for another 20 min by anna: the provider moves to a new data centre"
+    assert await page.run("const note = document.querySelector('.silence'); return note.getBoundingClientRect().right") <= 360
+    lines = "const name = new Range(); name.selectNodeContents(document.querySelector(arguments[0])); return name.getClientRects().length"
+    assert await page.run(lines, ".check:has(.silence) strong") == 1
+    await page.press("#statuses [data-name=silenced]")
+    assert await page.texts(NAMES) == ["paymentgatewayfrankfurt"]

@@ -19,6 +19,7 @@ import pytest
 from tests.plugins.left_out import require_part
 from tests.polling import eventually_async
 from tests.servers.browser import Browser
+from tests.servers.browser import Page as BrowserPage
 from tests.servers.redis_group import RedisGroup, running_redis_group
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(300)]
@@ -87,13 +88,13 @@ class Page:
         for field, value in (("why", reason), ("token", TOKEN)):
             await run_script("document.querySelector('#order form').elements[arguments[0]].value = arguments[1]", field, value)
         for _ in range(2):
-            await run_script("document.getElementById('order-go').click()")
+            await BrowserPage(self._browser).confirm()
 
         async def response_text() -> str:
             return await self._in_thread(self._browser.text, "#order-answer")
 
         async def is_done() -> bool:
-            return (await response_text()).startswith("done")
+            return (await response_text()).startswith("Done")
 
         await eventually_async(is_done, TIMEOUT_S, "the request is carried out")
         await run_script("document.getElementById('order-leave').click()")

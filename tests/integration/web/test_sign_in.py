@@ -7,12 +7,13 @@ import asyncio
 import pytest
 
 from agent.reporting.metrics import Metrics
+from agent.web.access import Access
 from agent.web.server import make_app, serve
 from tests.plugins.left_out import require_part
 from tests.servers.browser import Browser, Page
 from tests.servers.network_namespace import own_loopback
 from tests.unit.agent.web.fake_agent import FakeAgent
-from tests.unit.agent.web.test_access import READER, WITH_TOKENS
+from tests.unit.agent.web.test_access import READER, tokens
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]
 ADDRESS = "192.0.2.11"
@@ -20,7 +21,8 @@ ADDRESS = "192.0.2.11"
 
 async def sign_in(browser: Browser) -> None:
     """Sign in with a token in the URL, and assert that the page loads. Chromium uses such credentials only after a login challenge."""
-    server = await serve(make_app(FakeAgent().sources, Metrics(), WITH_TOKENS), ADDRESS, 8480)
+    access = Access(tokens())
+    server = await serve(make_app(FakeAgent().sources, Metrics(), access), ADDRESS, 8480)
     page = Page(browser)
     try:
         await asyncio.to_thread(browser.open, f"http://{ADDRESS}:8480/livez")
@@ -29,8 +31,10 @@ async def sign_in(browser: Browser) -> None:
             await asyncio.to_thread(browser.open, f"http://{credentials}{ADDRESS}:8480/")
             await page.wait_for_text("#verdict", "pg-main")
             await page.wait_for_texts("#statuses button", ["All 2", "2 healthy"])
-            status = await page.run("return import('/static/source.js').then((source) => source.get('/api/v1/status'))")
+            status = await page.run("return import('/static/source.js').then((source) => source.readStatus())")
             assert status["node"] == "pg1"
+        access.tokens = None
+        await page.wait_for_text("#cause", "Reload the page to sign in again")
     finally:
         await server.close()
 

@@ -1,6 +1,6 @@
-"""Tests of the web UI in a real browser with a fake agent: groups, operator requests, and an unreachable agent.
+"""Tests of the web UI in a real browser with a fake agent: groups, and an unreachable agent.
 
-test_check_list.py covers the list of checks, and test_real_group.py a real group.
+test_check_list.py covers the list of checks, test_dialog.py the operator's requests, and test_real_group.py a real group.
 """
 
 from __future__ import annotations
@@ -11,17 +11,21 @@ from collections.abc import AsyncIterator
 from dataclasses import replace
 
 import pytest
+from aiohttp import web
+from aiohttp.test_utils import RawTestServer
 
 from agent.coordination.history import HistoryReason, HistoryStep
 from agent.decision.findings import Finding
+from agent.reporting.job_status import JobsStatus, JobStatus
 from agent.reporting.other_nodes import with_hosts
-from agent.reporting.status import GroupStatus, OtherNode, WritesStatus
+from agent.reporting.status import GroupStatus, IntentStatus, OtherNode, RemediationsStatus, WritesStatus
+from agent.reporting.traffic_status import SideStatus, TrafficStatus
 from agent.reporting.verdict import with_verdict
 from agent.web import live
 from tests.servers.browser import Browser, Page
 from tests.snapshots.outputs import document_of, in_two_sites, without_active_site
 from tests.unit.agent.reporting.samples import WALL_S, document, group_status
-from tests.unit.agent.web.fake_agent import AWAITING_APPROVAL, CRASHED, FakeAgent, serving
+from tests.unit.agent.web.fake_agent import BOOTSTRAP, CRASHED, FakeAgent, http_request, serving
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]
 WRITE_OUTAGE = WritesStatus(taken=False, node="pg1", for_s=42.0, sentence="its service is crashed")
@@ -50,12 +54,32 @@ def group(**changes: object) -> GroupStatus:
 
 async def test_unreachable_agent_is_not_shown_as_healthy(browser: Browser, fake_agent: FakeAgent) -> None:
     page = Page(browser)
+    await asyncio.to_thread(browser.size, 360, 500)
     async with serving(fake_agent) as port:
         await asyncio.to_thread(browser.open, f"http://127.0.0.1:{port}/")
         await page.wait_for_texts("#statuses button", ["All 2", "2 healthy"])
-    await page.wait_for_text("#silence", "This agent is unreachable. The data below is")
+        await page.run("scrollTo(0, 10000)")
+    await page.wait_for_text("#offline", "The status is unknown. This agent is unreachable.")
     assert await page.tab() == ("unknown", "? This agent is unreachable")
-    await page.wait_for_texts("#statuses button", ["All 2", "2 stale"])
+    assert "healthy" not in await page.text("body")
+    assert await page.run("return fetch(window.icon.href).then((response) => response.ok)")
+    assert await page.run("return scrollY") > 0
+    assert await asyncio.to_thread(browser.is_in_viewport, "#offline")
+    await page.press("#outdated")
+    assert "healthy" in await page.text("main")
+    await asyncio.to_thread(browser.size, 1280, 800)
+
+
+async def test_error_page_of_a_proxy_is_reported_in_words(browser: Browser) -> None:
+    async def proxy(request: web.BaseRequest) -> web.Response:
+        if request.path.startswith("/api/"):
+            return web.Response(status=502, text="<html>Bad Gateway</html>", content_type="text/html")
+        response = await http_request(port, request.path)
+        return web.Response(body=response.body, headers={"Content-Type": response.headers["Content-Type"]})
+
+    async with serving(FakeAgent()) as port, RawTestServer(proxy) as server:
+        await asyncio.to_thread(browser.open, str(server.make_url("/")))
+        await Page(browser).wait_for_text("#cause", "This agent is unreachable, and a proxy has answered in its place (HTTP 502).")
 
 
 async def test_unreachable_agent_links_only_to_the_nodes_that_have_a_page(browser: Browser, fake_agent: FakeAgent) -> None:
@@ -64,7 +88,7 @@ async def test_unreachable_agent_links_only_to_the_nodes_that_have_a_page(browse
     async with serving(fake_agent) as port:
         await asyncio.to_thread(browser.open, f"http://127.0.0.1:{port}/")
         await page.wait_for_text("#verdict", "pg-main")
-    await page.wait_for_text("#silence", "This agent is unreachable")
+    await page.wait_for_text("#offline", "This agent is unreachable")
     assert await page.texts("#elsewhere a") == ["pg3"]
 
 
@@ -96,30 +120,32 @@ async def test_members_are_grouped_by_site_and_a_lost_site_shows_its_command(pag
     await page.wait_for_texts("#advice code", ["quorate recover --site west --assume-down east"])
 
 
-async def test_switchover_needs_confirmation_and_is_recorded_with_its_reason(page: Page, fake_agent: FakeAgent) -> None:
-    await page.press(".orders button")
-    await page.run("document.querySelector('input[name=why]').value = '<b>kernel</b> update'")
-    await page.press("#order-go")
-    assert fake_agent.intents == {}, "the page asks for confirmation first"
-    assert await page.text("#order-go") == "Yes, switch over now"
-    await page.press("#order-go")
-    await page.wait_for_text("#order-answer", "done: pg2 leads")
-    assert [(intent.kind, intent.why) for intent in fake_agent.intents.values()] == [("switchover", "<b>kernel</b> update")]
+async def test_pending_requests_and_paused_remediations_are_shown_unfolded(page: Page, fake_agent: FakeAgent) -> None:
+    pending = group(intents=(IntentStatus("a1", "switchover", "pg2", "anna", "disk swap", 3.0),))
+    fake_agent.document = replace(document(), groups=(pending,), remediations=RemediationsStatus("bob: storage work", ()))
+    await page.wait_for_text("article", "pending switchover to pg2, requested by anna 3 s ago: disk swap")
+    assert "Remediations were paused by bob: storage work. To resume: quorate remediation resume" in await page.text("#banner")
 
 
-async def test_remediation_awaiting_approval_is_shown_as_the_next_step(browser: Browser) -> None:
-    fake_agent = FakeAgent(remediation_runs=(AWAITING_APPROVAL,))
-    page = Page(browser)
-    async with serving(fake_agent) as port:
-        await asyncio.to_thread(browser.open, f"http://127.0.0.1:{port}/")
-        await page.wait_for_text(".step", "shop-hangs on edge1 (alert ShopDown): quorate remediation approve r1")
-        await page.press(".step > button")
-        await page.press("#order-go")
-        assert fake_agent.calls == []
-        await page.press("#order-go")
-        await page.wait_for_text("#order-answer", "Approved")
-    (approval,) = fake_agent.calls
-    assert approval.endswith("agrees to r1")
+async def test_a_drill_is_no_failover_and_the_history_says_what_it_omits(page: Page, fake_agent: FakeAgent) -> None:
+    drill = JobStatus("3f9a71c0", "pg-main", "kill-drill", "anna", "", 0.0, "", results={"has_interrupted": True})
+    fake_agent.history_entries = (
+        *[BOOTSTRAP] * 23,
+        replace(CRASHED, ended_wall_s=WALL_S - 600, duration_s=141.0),
+        replace(CRASHED, ended_wall_s=WALL_S - 60, sentence=f"pg2 crashed{JobsStatus((drill,)).drill_note('pg-main')}"),
+    )
+    await page.wait_for_text("#failovers", "1 failover in the last 24 hours pg2 replaced pg1 as the leader 10 min ago, with 141.00 s of")
+    assert (await page.texts(".changes strong"))[:2] == ["drill to pg2", "failover to pg2"]
+    await page.press(".past summary")
+    assert await page.text(".past summary") == "23 earlier events"
+    assert await page.text(".past .step p") == "To list the 5 older events too:"
+
+
+async def test_both_halves_of_the_traffic_bar_fill_it(page: Page, fake_agent: FakeAgent) -> None:
+    sides = (SideStatus("blue", 75, is_healthy=True), SideStatus("green", 25, is_healthy=True))
+    fake_agent.document = replace(document(), traffic=(TrafficStatus("shop", sides, ()),))
+    await page.wait_for_texts(".weights span", ["blue 75 %", "green 25 %"])
+    assert len(set(await page.run("return [...document.querySelectorAll('.weights, .weights span')].map((one) => one.offsetHeight)"))) == 1
 
 
 async def test_the_worst_group_comes_first(page: Page, fake_agent: FakeAgent) -> None:

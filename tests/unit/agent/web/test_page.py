@@ -1,10 +1,11 @@
 from __future__ import annotations
 
 import re
+from importlib.resources import files
 
 import pytest
 
-from agent.web.page import ASSETS
+from agent.web.page import ASSETS, SCRIPTS
 from tests.unit.agent.web.fake_agent import FakeAgent, http_request, serving
 
 
@@ -31,3 +32,11 @@ async def test_assets_use_no_external_urls_and_never_render_data_as_html(name: s
         text = (await http_request(port, f"/static/{name}")).body.decode()
     text = text.replace('xmlns="http://www.w3.org/2000/svg"', "")  # an XML namespace, which is never fetched
     assert not re.search(r"https?://|innerHTML|insertAdjacentHTML|document\.write|eval\(|style=", text)
+
+
+@pytest.mark.parametrize("name", sorted(set(SCRIPTS) - {"charts.js"}))
+def test_scripts_read_only_the_views_and_compute_no_figure(name: str) -> None:
+    """A figure that the page needs belongs in agent/web/views. Only the charts do arithmetic on one, to place it."""
+    text = files("agent.web").joinpath("static", name).read_text(encoding="utf-8")
+    assert not re.findall(r"toFixed|toPrecision|NumberFormat|Math\.floor|\.reduce\(|\.\w+_(?:s|bytes|ratio) [-+*/<>]|wall_s [-+<>]", text)
+    assert not re.findall(r"/api/v1/(?:status|overview|history|checks|groups)", text)

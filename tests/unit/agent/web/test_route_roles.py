@@ -58,6 +58,7 @@ ROUTES = {
         "POST /api/v1/sentinel-event",
         "GET /",
         "GET /static/{name}",
+        "GET /api/v1/page/{view}",
     ),
     "operator": (
         "POST /api/v1/intents",

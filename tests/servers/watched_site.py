@@ -27,7 +27,7 @@ from agent.reporting.status import Level, Verdict
 from agent.toolkit.waiting import cancel_and_wait
 from agent.watchdog.process import service_pids
 from tests.plugins.left_out import require_part
-from tests.polling import eventually_async, repeat_async
+from tests.polling import eventually, eventually_async, repeat_async
 from tests.servers.alertmanager import Alertmanager
 from tests.servers.etcd import EtcdServer, etcd_cluster
 from tests.servers.freezing import freeze
@@ -231,8 +231,11 @@ class WatchedSite:
         assert self.supervisor.send_signal(f"agent {self.victim}", signal.SIGSTOP)
 
     def freeze_check_workers(self) -> None:
-        """Stop each worker together with the supervisor that would replace it."""
-        lines = (self.folder / f"agent.{self.victim}.log").read_text(encoding="utf-8").splitlines()
+        """Stop each worker together with the supervisor that would replace it. Only a node of a group has them."""
+        (node,) = self.sections["checks"]["shop"]["on"]
+        log = self.folder / f"agent.{node}.log"
+        eventually(lambda: "shop is healthy" in log.read_text(encoding="utf-8"))
+        lines = log.read_text(encoding="utf-8").splitlines()
         (supervisor,) = (json.loads(line)["pid"] for line in lines if "check_worker.started" in line)
         for pid in (supervisor, *map(int, Path(f"/proc/{supervisor}/task/{supervisor}/children").read_text(encoding="ascii").split())):
             freeze(pid)

@@ -92,7 +92,7 @@ SOURCES = (
     Source("group", "the coordinator", GROUP, *COORDINATOR, *OF_GROUP),
     Source("check", "its target", CHECK, *TARGET, r"^shop is unhealthy", "check.changed shop"),
     Source("check", "the job that calls it", (Site.with_job,), *JOB, r"^export is unhealthy", "check.changed export"),
-    Source("check", "its worker process", (Site.with_one_node, *CHECK), *WORKER, r"^shop is unknown", "check.changed shop"),
+    Source("check", "its worker process", (*CHECK, *GROUP), *WORKER, r"^shop is unknown", "check.changed shop"),
     Source("check", "the agent that runs it", CHECK, *AGENT, *OF_SILENT_NODE),
     Source("check", "the coordinator", CHECK, *COORDINATOR, *OF_SILENT_NODE),
     Source("gate", "a check's target", GATE, *TARGET, *OF_CLOSED_GATE),

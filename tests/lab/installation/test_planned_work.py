@@ -19,10 +19,12 @@ pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(1200),
 
 WATCH_STATUS = """
 import time, urllib.request
+headers = {"Authorization": "Bearer " + open("/etc/quorate/operator.token").read().strip()}
+request = urllib.request.Request("http://192.0.2.13:8480/api/v1/status", headers=headers)
 while True:
     with open("/mnt/statuses", "ab") as file:
-        file.write(urllib.request.urlopen("http://192.0.2.13:8480/api/v1/status").read().replace(b"\\n", b"") + b"\\n")
-    time.sleep(0.1)
+        file.write(urllib.request.urlopen(request).read().replace(b"\\n", b"") + b"\\n")
+    time.sleep(0.2)
 """
 WRITE_160_MIB_OF_WAL = "DO $$ BEGIN FOR i IN 1..10 LOOP PERFORM pg_logical_emit_message(false, '', ''), pg_switch_wal(); END LOOP; END $$"
 

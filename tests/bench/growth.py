@@ -1,8 +1,9 @@
 """Measures whether an agent grows over hours: `python -m tests.bench.growth [MINUTES]`.
 
-Three agents run a Postgres group on Consul. The primary's runs 50 checks every 5 s. A third of them change their status about every 15 s,
-and each change is notified. Its metrics and its status are requested every 15 s. Every 45 s it reloads a file in which one check has a new
-name. Each minute, the private memory of the agent and its check worker is printed. Unlike PSS, it does not depend on other processes.
+Three agents run a Postgres group and a Redis group on Consul. The first runs 50 checks every 5 s. A third of them change their status about
+every 15 s, and each change is notified. Its metrics and its status are requested every 15 s. Every 45 s it reloads a file in which one
+check has a new name. Each minute, the private memory of the agent and its check worker is printed. Unlike PSS, it does not depend on other
+processes.
 
 It needs root, and exits with 1 if the memory grows by more than 10 kB a minute in the second half of the run.
 """
@@ -26,7 +27,7 @@ import yaml
 from aiohttp import web
 
 from agent.demo import client
-from agent.demo.cluster import GROUP, MEMBERS, Cluster
+from agent.demo.cluster import MEMBERS, Cluster
 from tests.bench.resource_usage import CHECKS, EVERY_S, workers_of
 from tests.bench.traffic import enter_namespace
 from tests.integration.agent.test_resource_usage import add_consul_and_checks
@@ -34,6 +35,7 @@ from tests.lab.servers.consul.consul import loopback_cluster
 from tests.plugins.left_out import require_part
 from tests.polling import WAIT_LIMIT_S
 from tests.servers.postgres import find_bin_dir
+from tests.servers.redis_group import RedisGroup
 
 NODE = MEMBERS[0]
 PORT = 8080
@@ -80,8 +82,25 @@ def configure(cluster: Cluster, reloads: int) -> None:
     config["checks"] = checks
     limit = {"messages": 1000, "within": "1h"}
     config["notifications"] = {"ops": {"webhook": {"url": f"http://127.0.0.1:{PORT}/notify"}, "after": "3s", "at_most": limit}}
-    config["groups"][GROUP]["lease"] = {"ttl": "30s"}  # so that other work on the machine causes no failover
+    for group in config["groups"].values():
+        group["lease"] = {"ttl": "30s"}  # so that other work on the machine causes no failover
     cluster.config_file.write_text(yaml.safe_dump(config), encoding="utf-8")
+
+
+def add_redis(cluster: Cluster) -> RedisGroup:
+    """Add a Redis group to the cluster's configuration. The result only stops its servers."""
+    (folder := cluster.directory / "redis").mkdir()
+    servers = RedisGroup(require_part("Redis"), folder, {}, {"fence": ["seal", "watchdog"]})
+    (group,) = yaml.safe_load((folder / "quorate.yaml").read_text(encoding="utf-8"))["groups"].values()
+    config = yaml.safe_load(cluster.config_file.read_text(encoding="utf-8"))
+    config["groups"]["queue"] = {**group, "members": dict(zip(MEMBERS, group["members"].values(), strict=True))}
+    cluster.config_file.write_text(yaml.safe_dump(config), encoding="utf-8")
+    return servers
+
+
+async def serving_groups(cluster: Cluster) -> list[str]:
+    status = await client.fetch_status(cluster.api[NODE])
+    return [f"{group.name} on {group.leader} ({group.durability})" for group in (status.groups if status else ()) if group.writes.taken]
 
 
 def private_kb(pid: int) -> int:
@@ -129,13 +148,19 @@ async def run(minutes: int) -> Sequence[int]:
         stack.push_async_callback(cluster.close_uninterruptibly)
         await cluster.prepare()
         add_consul_and_checks(cluster, (consul.plan.url,), 0)
+        stack.push_async_callback(add_redis(cluster).close)
+        stack.push_async_callback(cluster.supervisor.close)  # first, or the agents would start Redis again
         configure(cluster, 0)
         cluster.start()
         await client.wait_for_group(cluster.api, WAIT_LIMIT_S)
         pid = cluster.supervisor.programs[f"agent {NODE}"].pid or 0
         tasks = await stack.enter_async_context(asyncio.TaskGroup())
         stack.callback(tasks.create_task(disturb(cluster, pid, counts)).cancel)
-        return await sample(pid, minutes, counts)
+        totals_kb = await sample(pid, minutes, counts)
+        groups = await serving_groups(cluster)
+        sys.stdout.write(f"serving at the end: {', '.join(groups)}\n")
+        assert len(groups) == 2, "a group is down, so its work was not measured"
+        return totals_kb
 
 
 def main() -> int:

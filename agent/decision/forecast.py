@@ -18,6 +18,7 @@ from agent.decision.election.succession import (
     unconfirmed_members,
 )
 from agent.decision.lease import LeaseRecord, LeaseState
+from agent.decision.preconditions import STATE_DIRECTORY
 from agent.decision.safeguards import missing_fences_for_promotion
 from agent.decision.situation import Situation
 from agent.decision.view import ServiceState
@@ -112,10 +113,6 @@ def _no_candidate_text(ranking: Ranking) -> Reason:
 def _group_reasons(ctx: Context, ranking: Ranking, candidates: tuple[str, ...]) -> Iterator[Reason]:
     record = ctx.record
     assert record is not None
-    reachable_voters = [v for v in record.voters if v != record.holder and is_fresh(ctx.view.members.get(v), ctx.group.renew_s, ctx.now)]
-    no_quorum_text = (
-        f"no failover quorum (votes needed from nodes other than the leader: {record.votes_needed}, available: {len(reachable_voters)})"
-    )
     may_have_lease = ctx.is_coordinator_unreachable or ctx.is_promised_to_holder  # the holder, by renewals that this node does not see
     vetoes = [veto for veto in ctx.vetoes if not (may_have_lease and veto.node == record.holder)]
     veto_text = "; ".join(f"{veto.node} still accepts writes without a lease, as seen by {', '.join(veto.seen_by)}" for veto in vetoes)
@@ -125,11 +122,12 @@ def _group_reasons(ctx: Context, ranking: Ranking, candidates: tuple[str, ...]) 
         untrusted_text = "a recovery or a move between the sites is in progress"
     rows = (
         (ctx.is_coordinator_unreachable, Reason(Blocker.BLIND, f"{ctx.view.node} cannot reach the coordinator{site_text}")),
+        (cannot_write(ctx), Reason(Blocker.BLIND, f"{ctx.view.node} cannot write to the coordinator{site_text}")),
         (ctx.is_coordinator_restored, Reason(Blocker.WENT_BACK, untrusted_text)),
         (record.paused, Reason(Blocker.PAUSED, PAUSED)),
         (is_waiting_for_other_site(ctx), Reason(Blocker.AWAITING_SITE, Situation.AWAITING_SITE.sentence)),
         (not candidates, _no_candidate_text(ranking)),
-        (len(reachable_voters) < record.votes_needed, Reason(Blocker.TOO_FEW_VOTERS, no_quorum_text)),
+        (bool(no_quorum_text := _no_quorum_text(ctx, record)), Reason(Blocker.TOO_FEW_VOTERS, no_quorum_text)),
         (bool(vetoes) and not ctx.is_coordinator_restored, Reason(Blocker.VETO, f"risk of split brain: {veto_text}")),
     )
     yield from (reason for applies, reason in rows if applies)
@@ -148,6 +146,29 @@ def _group_reasons(ctx: Context, ranking: Ranking, candidates: tuple[str, ...]) 
         yield Reason(Blocker.SITE_DELAY, sentence, prevents_failover=False)
     if ctx.active_cooldown is not None:
         yield Reason(Blocker.COOLDOWN, f"forced takeover is suspended: {ctx.active_cooldown.sentence}", prevents_failover=False)
+
+
+def cannot_write(ctx: Context) -> bool:
+    """Return whether the coordinator only serves reads, so that a missing heartbeat says nothing about its node."""
+    others = (member for name, member in ctx.view.members.items() if name != ctx.view.node)
+    is_failing = ctx.view.coordination.is_write_failing and not ctx.is_coordinator_unreachable
+    return is_failing and not all(is_fresh(member, ctx.group.renew_s, ctx.now) for member in others)
+
+
+def _no_quorum_text(ctx: Context, record: LeaseRecord) -> str:
+    """Return why too few nodes could vote against the leader, or an empty string. A vote has to be stored before it is cast."""
+    others = (ctx.view.members.get(name) for name in sorted(record.voters) if name != record.holder)
+    reachable = [voter for voter in others if voter is not None and is_fresh(voter, ctx.group.renew_s, ctx.now)]
+    unable = [
+        finding
+        for voter in reachable
+        for finding in (voter.preconditions.findings if voter.preconditions is not None else ())
+        if finding.name == STATE_DIRECTORY and finding.degrades
+    ]
+    if (available := len(reachable) - len(unable)) >= record.votes_needed:
+        return ""
+    cause = f", because {unable[0].sentence}" if unable else ""
+    return f"no failover quorum (votes needed from nodes other than the leader: {record.votes_needed}, available: {available}){cause}"
 
 
 def _member_reasons(ranking: Ranking, candidates: tuple[str, ...]) -> Iterator[Reason]:

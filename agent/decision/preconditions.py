@@ -12,6 +12,8 @@ VIP_LINK = "vip_link"
 """The only precondition whose failure makes a leader hand over."""
 COLLATIONS = "postgres_collations"
 """The only precondition whose failure makes a member ineligible."""
+STATE_DIRECTORY = "state_directory"
+"""The only precondition whose failure keeps a node from voting."""
 CLIENT_CONNECTION = "client_connection"
 CLIENT_ROUTE = "client_route"
 

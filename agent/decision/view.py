@@ -456,6 +456,8 @@ class CoordinationView:
     """Why this agent is not admitted to the group (ownership.py), or "". To such an agent, the coordinator is unreachable."""
     leaves_service_alone: bool = False
     """Whether it is not admitted, and nothing shows that an agent has ever managed its service."""
+    is_write_failing: bool = False
+    """This node's last heartbeat was not written. Those of the others may be missing for the same reason. No rule reads this."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -742,6 +742,7 @@ class GroupRuntimeState:
                 highest_reported_sequence=self.highest_reported.sequence,
                 refusal=self.refusal(),
                 leaves_service_alone=self.leaves_service_alone,
+                is_write_failing="heartbeat" in self.coordinator_errors,
             ),
             members={**reading.members, self.node: self._own_member_view(now)},
             in_flight=tuple(self.in_flight.values()),

@@ -66,7 +66,7 @@ from agent.reporting.events import EventLog, Scalar
 from agent.reporting.failover_timeline import FailoverTimeline
 from agent.reporting.group_watch import GroupWatch
 from agent.reporting.metrics import ActionOutcome, FailoverOutcome, Metrics
-from agent.reporting.outage_events import describe_loss, note_outage
+from agent.reporting.outage_events import describe_loss, downtime_bound, note_outage
 from agent.reporting.served_until import ServedUntil, acknowledged_lsn
 from agent.reporting.state_report import is_routine, state_report
 from agent.reporting.takeover import (
@@ -486,10 +486,11 @@ class GroupReporter:
 
     def _announce(self, promoted: CompletedPromotion, entry: HistoryEntry, view: View) -> None:
         promoted.is_announced = True
+        downtime = f"{downtime_bound(entry)}{entry.duration_s:.1f} s of downtime"
         if entry.previous_leader not in (None, entry.leader):
-            message = f"{entry.leader} replaced {entry.previous_leader} as the leader after {entry.duration_s:.1f} s of downtime"
+            message = f"{entry.leader} replaced {entry.previous_leader} as the leader after {downtime}"
         elif promoted.takeover.order is not None:
-            message = f"{entry.leader} is the leader after {entry.duration_s:.1f} s of downtime"
+            message = f"{entry.leader} is the leader after {downtime}"
         else:
             return
         loss, fields = describe_loss(entry.lost_bytes, is_possible=may_have_lost(entry, view))

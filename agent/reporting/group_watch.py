@@ -14,6 +14,7 @@ from agent.decision.sites import view_for_display
 from agent.decision.view import ServiceState, View
 from agent.reporting.lag import LagWatch
 from agent.reporting.stall import Stall, is_stall, may_be_delayed, without_time_led
+from agent.reporting.status import WritesStatus
 from agent.reporting.write_availability import (
     WriteAvailability,
     WriteObservation,
@@ -30,6 +31,8 @@ if TYPE_CHECKING:
 INCONCLUSIVE_PERIODS = 2.5
 """An unknown state is not passed to the listener until the next probe has ended. If that fails, the outage includes this time."""
 MISSED_RENEWAL_PERIODS = 1.5
+PROMOTION_PERIODS = 3
+"""The election and the promotion of an ordinary failover take less than this many renewal periods."""
 START_S = 600.0
 """How long a new group may take to accept its first write, and a member's server to start, before that counts as a failure."""
 MAX_UNNOTICED_REBOOT_TTLS = 2.0
@@ -65,6 +68,10 @@ class GroupWatch:
         """Whether an earlier agent process has seen a lease, or the lease is old."""
         self._first_observed_at: Instant | None = None
         self._starting_since: dict[str, Instant] = {}
+        self._lease_state: tuple[int, LeaseState] | None = None
+        self._lease_state_since: Instant | None = None
+        self._served_epoch: int | None = None
+        """The last epoch whose leader has accepted writes."""
         self._leaderless_since: Instant | None = None
         self._sites: SiteWatch | None = None
         self._last_observed: tuple[Instant, LeaseRecord] | None = None
@@ -92,6 +99,7 @@ class GroupWatch:
         restart_s = self._inherit_outage(view, observation, now, wall_s)
         self.writes = next_availability(self.writes, observation)
         self.service = next_availability(self.service, observe_service(view, observation, self.service, now))
+        self._note_progress(record, self.writes, now)
         if restart_s > 0:
             self.service = _ended_during_restart(self.service, restart_s)
         if self._stall is not None:
@@ -110,6 +118,32 @@ class GroupWatch:
             is_paused = record is not None and record.paused
             self.on_writes(known, view.group.renew_s, is_paused=is_paused, unknown_since=unknown_since, down_since=down_since)
         return self.writes
+
+    def _note_progress(self, record: LeaseRecord | None, writes: WriteAvailability, now: Instant) -> None:
+        state = None if record is None else (record.epoch, record.state)
+        if state != self._lease_state or self._lease_state_since is None:
+            self._lease_state = state
+            self._lease_state_since = now
+        if record is not None and writes.accepts_writes and writes.node == record.holder:
+            self._served_epoch = record.epoch
+
+    def with_progress(self, writes: WritesStatus, view: View, now: Instant) -> WritesStatus:
+        """Add how far the recovery from an outage has come."""
+        renew_s = view.group.renew_s
+        failover_s = view.group.terms.takeover_wait_s + PROMOTION_PERIODS * renew_s
+        record = view.lease.record
+        if writes.taken is not False:
+            return replace(writes, failover_s=failover_s)
+        leader = view.members.get(record.holder) if record is not None and record.state is LeaseState.HELD else None
+        is_promoting = False
+        if record is not None and leader is not None and is_fresh(leader, renew_s, now) and record.epoch != self._served_epoch:
+            is_young = record.sequence * renew_s < failover_s and leader.state not in (ServiceState.DOWN, ServiceState.HUNG)
+            is_promoting = is_young or leader.state is ServiceState.STANDBY
+        coordination = view.coordination
+        is_connected = observer_elapsed_s(coordination.last_read_at or now, now) <= FRESH_PERIODS * renew_s
+        ages_s = (observer_elapsed_s(at or now, now) for at in (self._lease_state_since, coordination.connected_since))
+        is_stuck = is_connected and min(writes.for_s, *ages_s) >= failover_s
+        return replace(writes, failover_s=failover_s, is_promoting=is_promoting, is_stuck=is_stuck)
 
     def _note_starts(self, view: View, now: Instant) -> None:
         renew_s = view.group.renew_s

@@ -468,6 +468,12 @@ class WritesStatus:
     """A RefusalCause if `node` is a running primary that rejects or blocks writes; else empty."""
     is_awaited: bool = False
     """The group is new, and still has time to accept its first write. That is no outage."""
+    failover_s: float | None = None
+    """How long a failover takes at most when nothing is wrong. None if Sentinel fails over."""
+    is_promoting: bool = False
+    """A new leader has yet to serve clients. The group's `blocking` then concerns the failover after this one."""
+    is_stuck: bool = False
+    """For `failover_s`, this node has seen an outage, could read the lease, and has seen no failover advance."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -28,13 +28,20 @@ STEPS: Mapping[str, Step] = MappingProxyType(
         Blocker.PAUSED: Step("To re-enable automatic failover", "quorate resume {group}"),
         Blocker.WENT_BACK: Step("The group must be recovered. For the command, wait a few seconds and run", "quorate status {group}"),
         Blocker.VETO: Step("Stop the former primary, which still accepts writes. For details", "quorate explain {group}"),
-        Blocker.BLIND: Step("Restore the connection to the coordinator. To test it, run on {node}", "quorate config check --node {node}"),
+        Blocker.BLIND: Step(
+            "Repair the coordinator, or the connection to it. To test both, run on {node}", "quorate config check --node {node}"
+        ),
     }
 )
 """The recommended action for the most urgent reasons that block a failover, in that order. `_recommended_step` has the others."""
 END_PAUSE = "Start the server manually, unless its host has rebooted. Otherwise let quorate restart it or fail over"
-WAIT_FOR_SYNC_SET = Step("No action is needed yet. Writes resume when the standby responds or is removed from the sync set")
-WAIT_FOR_FAILOVER = Step("No action is needed yet. Recovery is automatic")
+NO_ACTION = "No action is needed"
+"""How every promise of an automatic recovery begins, so that `_with_deadline` withdraws it in time."""
+WAIT_FOR_SYNC_SET = Step(f"{NO_ACTION} yet. Writes resume when the standby responds or is removed from the sync set")
+WAIT_FOR_FAILOVER = Step(f"{NO_ACTION} yet. Recovery is automatic")
+DELAYS = frozenset({Blocker.DEBTS, Blocker.SITE_DELAY, Blocker.COOLDOWN})
+DEFINITE_BLOCKERS = frozenset({Blocker.PAUSED, Blocker.WENT_BACK})
+"""The obstacles to a failover that only an operator can remove. Any other may be a passing state of one that succeeds."""
 WAIT_FOR_TEST = Step("No action is needed unless this lasts. The test is being repeated")
 FIX_COORDINATOR = Step(
     "The agents reach each other, but {node} cannot write to the coordinator. Repair the coordinator, or test the connection on {node}",
@@ -72,8 +79,10 @@ def with_verdict(group: GroupStatus, local_node: str, advice: Advice | None = No
         return replace(group, verdict=Verdict(Level.BAD, f"{group.name}: NOT MANAGED by the agent on {local_node}", cause, step))
     if (lost_site := group.lost_site) is not None:
         return replace(group, verdict=_with_orders(_site_lost_verdict(group, lost_site, advice), group))
-    verdict = _verdict(group, group.writes, local_node)
+    needs_override = advice is not None and advice.plan.request.kind is not OrderKind.REINIT
+    verdict = _verdict(group, replace(group.writes, is_stuck=True) if needs_override else group.writes, local_node)
     verdict = _with_orders(verdict, group) if advice is None else _with_advice(verdict, group, local_node, advice)
+    verdict = _with_deadline(verdict, group, group.writes, local_node)
     failing = None if verdict.level is Level.GOOD else _first_with_error(group, local_node)
     if failing is not None:
         error = error_line(failing.name, failing.last_error)
@@ -104,7 +113,28 @@ def _with_orders(verdict: Verdict, group: GroupStatus) -> Verdict:
     A rebuild is considered only if the verdict is a warning, because a rebuild does not explain an outage.
     """
     order = next((open_order for open_order in group.orders if open_order.kind != OrderKind.REINIT or verdict.level is Level.FAIR), None)
-    return verdict if order is None else replace(verdict, step=Step(f"No action is needed yet. {order.who} is running `{order.command}`"))
+    return verdict if order is None else replace(verdict, step=Step(f"Wait for `{order.command}`, which {order.who} is running"))
+
+
+def _with_deadline(verdict: Verdict, group: GroupStatus, writes: WritesStatus, local_node: str) -> Verdict:
+    """Limit a promise that an outage ends by itself to the time that a failover takes, and then give the findings instead.
+
+    The promise names that time, because nobody is paged a second time when it is broken.
+    """
+    if writes.taken is not False or not verdict.step.words.startswith(NO_ACTION):
+        return verdict
+    if writes.failover_s is None:
+        return replace(verdict, step=Step("Sentinel decides whether to fail over. For details", f"quorate explain {group.name}"))
+    if writes.for_s < writes.failover_s:
+        return replace(verdict, step=Step(f"{verdict.step.words}. Act if the outage lasts longer than {format_elapsed(writes.failover_s)}"))
+    blocking = () if writes.is_promoting else group.blocking
+    fault = next((finding for finding in _faults(group) if finding.source != Source.MEMBER), None)
+    delays = (reason.sentence for reason in group.reasons if reason.blocker in DELAYS)
+    obstacle = next((f"; {text}" for text in (*blocking, *delays, fault and fault.problem) if text and text not in verdict.why), "")
+    step = _recommended_step(group, local_node) if blocking else step_for(fault, group, local_node) if fault else verdict.step
+    if step.words.startswith(NO_ACTION):
+        step = Step("To see what it is waiting for", f"quorate explain {group.name}")
+    return replace(verdict, why=f"{verdict.why}. Automatic recovery is overdue{obstacle}", step=step)
 
 
 def _with_advice(verdict: Verdict, group: GroupStatus, local_node: str, advice: Advice) -> Verdict:
@@ -179,7 +209,7 @@ def _verdict(group: GroupStatus, writes: WritesStatus, local_node: str) -> Verdi
             )
         if Blocker.BLIND in group.blockers:  # it may be the only one that is cut off
             headline += f", as far as {local_node} can see"
-        return _outage_verdict(group, headline, cause, local_node)
+        return _outage_verdict(group, writes, headline, cause, local_node)
     return _serving_verdict(group, writes, local_node)
 
 
@@ -239,12 +269,16 @@ def step_for(finding: Finding, group: GroupStatus, local_node: str) -> Step:
     return _start_agents_step(group) or _fix_error_step(group, local_node) or _end_wait_step(group) or details
 
 
-def _outage_verdict(group: GroupStatus, headline: str, cause: str, local_node: str) -> Verdict:
+def _outage_verdict(group: GroupStatus, writes: WritesStatus, headline: str, cause: str, local_node: str) -> Verdict:
     if group.sync_wait is not None and not group.sync_wait.is_indefinite:
         return Verdict(Level.BAD, headline, cause, WAIT_FOR_SYNC_SET)
+    is_definite = not DEFINITE_BLOCKERS.isdisjoint(group.blockers)
+    if writes.is_promoting and not is_definite and Blocker.LOSS not in group.blockers:
+        return Verdict(Level.BAD, headline, f"{group.leader} holds the lease and is being promoted", WAIT_FOR_FAILOVER)
     if group.blocking:
         step = Step(END_PAUSE, f"quorate resume {group.name}") if Blocker.PAUSED in group.blockers else _recommended_step(group, local_node)
-        return Verdict(Level.BAD, headline, f"{cause}. Failover is blocked; {group.blocking[0]}", step)
+        state = "blocked" if is_definite or writes.is_stuck else "waiting"
+        return Verdict(Level.BAD, headline, f"{cause}. Failover is {state}; {group.blocking[0]}", step)
     candidate_text = f"The failover candidate is {group.heirs[0]}" if group.heirs else "A new leader is being elected"
     return Verdict(Level.BAD, headline, f"{cause}. {candidate_text}", WAIT_FOR_FAILOVER)
 
@@ -279,7 +313,7 @@ def _end_wait_step(group: GroupStatus) -> Step | None:
 def _end_wait_of(member: MemberStatus, group: GroupStatus) -> Step | None:
     name = member.name
     if member.is_stopping and group.epoch:
-        return Step(f"No action is needed yet. quorate finishes the shutdown on {name}, and starts the server again")
+        return Step(f"{NO_ACTION} yet. quorate finishes the shutdown on {name}, and starts the server again")
     if member.is_stopping:
         command = "pg_ctl stop --mode fast" if group.engine == "postgres" else "redis-cli SHUTDOWN ABORT"
         return Step(f"The group has no lease, so quorate does not end the shutdown. To do that, run on {name}", command)

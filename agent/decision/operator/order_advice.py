@@ -10,6 +10,7 @@ from agent.decision.conditions import is_waiting_for_other_site
 from agent.decision.context import Context
 from agent.decision.election.candidate import exclusion_by_settings
 from agent.decision.election.succession import bootstrap_ambiguity
+from agent.decision.forecast import cannot_write
 from agent.decision.group import Candidacy
 from agent.decision.lease import LeaseRecord
 from agent.decision.operator import order_checks
@@ -37,6 +38,8 @@ def advice(ctx: Context, wall_s: float) -> Advice | None:
 
     Nothing is suggested while the group is healthy or recovering by itself, or while an operator's order is open.
     """
+    if cannot_write(ctx):
+        return None
     if ctx.view.standby_site is not None and ctx.is_coordinator_unreachable:
         ctx = _from_the_other_site(ctx)
     since = ctx.view.coordination.connected_since
@@ -195,15 +198,17 @@ def _best_for_the_group(ctx: Context) -> str | None:
 def _is_stuck(ctx: Context, record: LeaseRecord) -> bool:
     """Return whether the group has no primary and cannot elect one by itself.
 
-    A veto does not count, because no order overrides it: the former primary has to be stopped.
+    A veto does not count, because no order overrides it: the former primary has to be stopped. Neither does a leader whose agent cannot
+    query its server, which may be serving clients.
     """
-    if order_checks.running_primary(ctx) is not None or ctx.vetoes:
+    holder = reachable_nodes(ctx).get(record.holder)
+    may_serve = holder is not None and holder.state is ServiceState.UNKNOWN and not (record.is_cleanly_released or ctx.is_expired)
+    if order_checks.running_primary(ctx) is not None or ctx.vetoes or may_serve:
         return False
     if record.is_cleanly_released or ctx.is_expired:
         voters = [name for name in record.voters if name != record.holder and name in reachable_nodes(ctx)]
         lacks_voters = not ctx.has_seen_other_voters if record.is_cleanly_released else len(voters) < record.votes_needed
         return lacks_voters or (not ctx.ranking.eligible_soon and (ctx.is_lease_free or record.holder in reachable_nodes(ctx)))
-    holder = reachable_nodes(ctx).get(record.holder)
     observation = ctx.view.observation
     since = ctx.memory.unwritable_since or (observation.since if observation is not None and observation.writable is False else None)
     is_overdue = since is not None and observer_elapsed_s(since, ctx.now) >= ctx.group.restart_timeout_s

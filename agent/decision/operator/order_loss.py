@@ -83,11 +83,13 @@ def estimate_loss(ctx: Context, target: MemberView, wall_s: float, *, restored: 
 
 
 def _unknown_loss_text(ctx: Context, target: MemberView) -> str:
-    stopped = [member.name for member in _members_with_data(ctx, target) if member.state not in RUNNING_STATES]
+    stopped = [member for member in _members_with_data(ctx, target) if member.state not in RUNNING_STATES]
     if not stopped:
         return f"{target.name} may lack writes that no node has seen"
-    verb = "is" if len(stopped) == 1 else "are"
-    return f"{target.name} may lack writes, because {' and '.join(stopped)} {verb} not running and cannot be compared yet"
+    names = " and ".join(member.name for member in stopped)
+    if any(member.state in (ServiceState.UNKNOWN, ServiceState.HUNG) for member in stopped):
+        return f"{target.name} may lack writes, because {names} cannot be queried"
+    return f"{target.name} may lack writes, because {names} {'is' if len(stopped) == 1 else 'are'} not running and cannot be compared yet"
 
 
 def complete_until_wall_s(ctx: Context, target: MemberView, wall_s: float) -> float | None:

@@ -14,7 +14,7 @@ DETECTION_S = 5.0
 """The agents may see an outage begin this much later than the client."""
 DELIVERY_S = 20.0
 """An agent that boots needs this long to start, to give up on the coordinator, and to send."""
-_LENGTH = re.compile(r"after ([\d.]+) (s|min) of downtime")
+_LENGTH = re.compile(r"after (?:up to )?([\d.]+) (s|min) of downtime")
 _CLAIM = re.compile(r"OUTAGE for \d+ (?:s|min)(?!, as far as)")
 """A node that cannot reach the coordinator says that it may be wrong."""
 _ASSUMPTION = re.compile(r"assuming [\w, -]+ down")

@@ -1,12 +1,16 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any
 
 import pytest
 
 from agent.decision.blocker import Blocker
+from agent.decision.context import Context
+from agent.decision.findings import Finding
 from agent.decision.forecast import FailoverForecast, Reason, failover_forecast
+from agent.decision.preconditions import PreconditionReport
 from agent.decision.situation import Situation
 from tests.scenarios.building import context
 
@@ -66,6 +70,16 @@ def test_forecast_reports_what_blocks_a_failover(given: Mapping[str, Any], block
     forecast = failover_forecast(context(given))
     assert not forecast.is_possible
     assert any(blocking in reason for reason in forecast.blocking)
+
+
+@pytest.mark.parametrize(("severity", "is_possible"), [("critical", False), ("warning", True)])
+def test_node_that_cannot_write_its_state_is_no_voter(severity, is_possible) -> None:
+    ctx = context()
+    full = Finding("state_directory", "pg3", "failed", severity, sentence="pg3 cannot write to its state directory")
+    members = {**ctx.view.members, "pg3": replace(ctx.view.members["pg3"], preconditions=PreconditionReport((full,)))}
+    forecast = failover_forecast(Context(replace(ctx.view, members=members), ctx.memory, ctx.engine, ctx.now))
+    assert forecast.is_possible is is_possible
+    assert ("available: 1), because pg3 cannot write" in "".join(forecast.blocking)) is not is_possible
 
 
 BLOCKED: dict[Blocker, dict[str, Any]] = {

@@ -283,7 +283,7 @@ async def test_new_leader_writes_the_history_entry_once_it_accepts_writes(harnes
     assert (entry.sentence, entry.timeline, entry.lost_bytes) == ("they vote", 2, None)
     changed = [event for event in harness.audit.recent() if event.kind is EventKind.LEADER_CHANGED]
     assert [(event.epoch, event.sentence) for event in changed] == [
-        (4, "pg2 replaced pg1 as the leader after 2.3 s of downtime, and the last acknowledged writes may be lost (they vote)")
+        (4, "pg2 replaced pg1 as the leader after up to 2.3 s of downtime, and the last acknowledged writes may be lost (they vote)")
     ]
 
 

@@ -196,7 +196,7 @@ def test_a_primary_that_refuses_writes_is_critical_on_every_node(published: str,
     watch.observe(view, None, NOW, WALL_S)
     group = complete_status(watch, document().groups[0], view, ("pg2",), NOW)
     assert group.verdict is not None
-    assert (group.verdict.level, group.verdict.step == WAIT_FOR_FAILOVER) == (Level.BAD, cause == "other")
+    assert (group.verdict.level, group.verdict.step.words.startswith(WAIT_FOR_FAILOVER.words)) == (Level.BAD, cause == "other")
     text = render(Metrics(), replace(document(), groups=(group,))).decode()
     assert 'quorate_group_writable{group="pg-main"} 0.0' in text
     assert re.findall(r'quorate_group_writes_refused\{cause="(\w+)",group="pg-main"\} 1.0', text) == [cause]

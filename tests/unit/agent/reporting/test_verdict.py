@@ -5,13 +5,14 @@ from dataclasses import replace
 import pytest
 
 from agent.decision.blocker import Blocker
-from agent.decision.view import EndpointView, ServiceState
-from agent.reporting.status import EXIT_CODES, FailsafeStatus, GroupStatus, Level, Step, Verdict, WritesStatus, worst_of
+from agent.decision.findings import Finding
+from agent.decision.view import EndpointView, RefusalCause, ServiceState
+from agent.reporting.status import EXIT_CODES, FailsafeStatus, GroupStatus, Level, Step, SyncWaitStatus, Verdict, WritesStatus, worst_of
 from agent.reporting.verdict import FIX_ROUTE, STEPS, WAIT_FOR_FAILOVER, with_verdict
 from tests.unit.agent.reporting.samples import group_status
 
 HEALTHY = replace(group_status(), name="main", writes=WritesStatus(taken=True, node="pg1", for_s=900.0))
-OUTAGE = replace(HEALTHY, writes=WritesStatus(taken=False, node="pg1", for_s=42.0, sentence="its service is crashed"))
+OUTAGE = replace(HEALTHY, writes=WritesStatus(taken=False, node="pg1", for_s=42.0, sentence="its service is crashed", failover_s=60.0))
 
 
 def verdict_of(group: GroupStatus, reporting_node: str) -> Verdict:
@@ -57,12 +58,46 @@ def test_outage_verdict_has_duration_cause_and_failover_candidate() -> None:
     failing_over = verdict_of(OUTAGE, "pg2")
     assert failing_over.level is Level.BAD
     assert all(part in failing_over.line for part in ("42 s", "pg1: its service is crashed", "candidate is pg2"))
-    assert failing_over.step == WAIT_FOR_FAILOVER
+    assert failing_over.step == Step(f"{WAIT_FOR_FAILOVER.words}. Act if the outage lasts longer than 60 s")
     no_quorum = replace(OUTAGE, blocking=("only 1 voter besides the leader is heard",), blockers=(Blocker.TOO_FEW_VOTERS,))
     step = verdict_of(with_unreachable(no_quorum, "pg2", "edge1"), "pg2").step
     assert ("pg2 and edge1 " in step.words, step.command) == (True, "systemctl start quorate-agent")
     assert verdict_of(no_quorum, "pg2").step.command == "quorate explain main", "the missing voter is not in this node's configuration"
     assert verdict_of(replace(OUTAGE, engine="service"), "pg2").sentence == "main: OUTAGE for 42 s"
+
+
+@pytest.mark.parametrize(
+    ("changes", "writes"),
+    [
+        ({}, {}),
+        ({}, {"is_promoting": True}),
+        ({}, {"cause": RefusalCause.STANDBY_SILENT}),
+        ({"sync_wait": SyncWaitStatus(("pg2",), 1.0, 2.0)}, {}),
+        ({"blocking": ("no candidate",), "members": tuple(replace(member, is_stopping=True) for member in OUTAGE.members)}, {}),
+    ],
+    ids=["election", "promotion", "silent standby", "sync set", "shutdown"],
+)
+def test_every_promise_of_a_recovery_ends_when_the_outage_has_outlasted_a_failover(changes, writes) -> None:
+    full = Finding("state_directory", "pg2", "failed", "critical", sentence="the disk of pg2 is full", remedy="Free space")
+    early = replace(OUTAGE, **changes, findings=(full,), writes=replace(OUTAGE.writes, **writes))
+    assert verdict_of(early, "pg2").step.words.startswith("No action is needed yet")
+    late = verdict_of(replace(early, writes=replace(early.writes, for_s=60.0)), "pg2")
+    assert "No action" not in late.step.words
+    assert "Automatic recovery is overdue; the disk of pg2 is full" in late.why
+
+
+@pytest.mark.parametrize(
+    ("blocker", "writes", "words"),
+    [
+        (Blocker.NO_HEIR, {"is_promoting": True}, "pg1 holds the lease and is being promoted"),
+        (Blocker.NO_HEIR, {}, "Failover is waiting; why not"),
+        (Blocker.NO_HEIR, {"is_stuck": True}, "Failover is blocked; why not"),
+        (Blocker.PAUSED, {"is_promoting": True}, "Failover is blocked; why not"),
+    ],
+)
+def test_failover_is_called_blocked_only_with_evidence(blocker, writes, words) -> None:
+    group = replace(OUTAGE, blocking=("why not",), blockers=(blocker,), writes=replace(OUTAGE.writes, **writes))
+    assert verdict_of(group, "pg2").why.endswith(words)
 
 
 def test_verdict_is_unknown_if_the_leader_cannot_be_observed() -> None:

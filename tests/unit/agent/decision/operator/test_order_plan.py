@@ -9,6 +9,7 @@ import pytest
 
 from agent.decision.command import RejoinMode
 from agent.decision.context import Context
+from agent.decision.forecast import failover_forecast
 from agent.decision.lease import Position
 from agent.decision.memory import Memory
 from agent.decision.operator.order import OrderKind, OrderRequest
@@ -27,6 +28,8 @@ RECOVER = OrderRequest(OrderKind.RECOVER, "pg2")
 REINIT = OrderRequest(OrderKind.REINIT, "pg2", rewind=True)
 WITHOUT_PG1 = replace(RECOVER, assume_down=("pg1",))
 STOPPED = {"upstream": "none", "stopped_for_epoch": 7}
+UNKNOWN = {"state": "unknown", "problem": 'database "postgres" does not exist'}
+UNQUERIED = {"service": {"state": "unknown"}, "members": {"pg1": UNKNOWN, "pg3": UNKNOWN}}
 
 
 def dead_leader(
@@ -61,6 +64,7 @@ def context(given: dict[str, Any]) -> Context:
         (dead_leader(pg3={"heard": "70s ago"}), replace(RECOVER, assume_down=("pg1", "pg3"))),
         (dead_leader(orders=[{"kind": "failover"}]), None),
         ({"lease": {"paused": True}}, None),
+        (UNQUERIED, None),
         ({"lease": {"key": "unreadable"}}, replace(RECOVER, node="pg1")),
         ({"members": {"pg3": {"diverged": True, "upstream": "none"}}}, replace(REINIT, node="pg3")),
         ({"members": {"pg3": {"system_identifier": "1", "upstream": "none"}}}, replace(REINIT, node="pg3", rewind=False)),
@@ -172,6 +176,14 @@ def test_no_recovery_is_advised_while_a_primary_runs_under_another_coordinator()
     advised = advice(Context(replace(ctx.view, seen_writing={"pg1": ctx.now}), Memory(), ctx.engine, ctx.now), WALL_S)
     assert advised is not None
     assert (advised.when_to_run, advised.plan.order) == ("", None)
+
+
+def test_agents_are_not_taken_for_dead_while_the_coordinator_accepts_no_heartbeat() -> None:
+    ctx = context(dead_leader(pg3={"heard": "70s ago"}))
+    locked = replace(ctx.view, coordination=replace(ctx.view.coordination, is_write_failing=True))
+    ctx = Context(locked, Memory(), ctx.engine, ctx.now)
+    assert advice(ctx, WALL_S) is None
+    assert failover_forecast(ctx).blocking[0] == "pg2 cannot write to the coordinator"
 
 
 def loss_of(given: dict[str, Any], request: OrderRequest) -> tuple[float | None, float | None]:

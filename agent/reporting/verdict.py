@@ -13,6 +13,7 @@ from agent.decision.blocker import Blocker
 from agent.decision.findings import GROUPS_APART, Finding, Source
 from agent.decision.operator.order import OrderKind
 from agent.decision.operator.order_advice import Advice
+from agent.decision.preconditions import STATE_DIRECTORY
 from agent.decision.situation import Situation
 from agent.decision.view import RefusalCause, ServiceState
 from agent.decision.wording import primary_name
@@ -287,7 +288,8 @@ def _recommended_step(group: GroupStatus, local_node: str) -> Step:
     if step := next((STEPS[name] for name in STEPS if name in group.blockers), None):
         return filled(step, group=group.name, node=local_node)
     if Blocker.TOO_FEW_VOTERS in group.blockers:
-        step = _start_agents_step(group)
+        unable = (Step(finding.remedy) for finding in _faults(group) if finding.name == STATE_DIRECTORY)
+        step = next(unable, None) or _start_agents_step(group)
     elif Blocker.FENCES_MISSING in group.blockers:
         step = filled(remedies(in_container=group.in_container).fences_missing, node=local_node)
     return step or _fix_error_step(group, local_node) or _end_wait_step(group) or filled(EXPLAIN, group=group.name)

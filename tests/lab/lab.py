@@ -45,7 +45,6 @@ from tests.lab.measurement import pager
 from tests.lab.measurement.alert_recorder import AlertRecorder
 from tests.lab.measurement.polling_connection import now_ns
 from tests.lab.measurement.processes import Client, Observer, TimelineEntry
-from tests.lab.measurement.status_recorder import StatusRecorder
 from tests.lab.network import ROOT, Host, LabFailed, Network, unsupported_reason
 from tests.lab.other_groups import RunningGroup
 from tests.lab.scenario import GROUP, InvalidScenario, Scenario
@@ -139,10 +138,12 @@ class Lab:
         self.other_groups: list[RunningGroup] = []
         self.renew_s: float
         """The period in which the agents observe the primary."""
+        self.ttl_s: float
+        self.step_periods_s: list[tuple[float, float]] = []
+        """When each step began and ended."""
         self.client: Client
         self.endpoints: DnsEndpoints
         self.observer: Observer
-        self.status_recorder: StatusRecorder | None = None
         self.alert_recorder: AlertRecorder | None = None
 
     def effective_timeout_s(self, normal_s: float) -> float:
@@ -221,9 +222,8 @@ class Lab:
         if self.scenario.expect.vip_overlap_s_max is not None:
             for host in self.members():
                 host.start_vip_sampler(str(self.scenario.routing.vip))
-        for recorder in (self.status_recorder, self.alert_recorder):
-            if recorder is not None:
-                recorder.start()
+        if self.alert_recorder is not None:
+            self.alert_recorder.start()
         self.client.start()
         if self.scenario.busy is not None:
             busy.start_load(self.scenario, self.client.host, self.members(), self.directory / "load.log")
@@ -290,9 +290,6 @@ class Lab:
         for name, spec in self.scenario.other_groups.items():
             directory = self.directory / f"{CLIENT}.{name}"
             self.other_groups.append(RunningGroup(name, spec, self.members(), self.client.host, directory, self.scenario.workload.every))
-        if self.scenario.expect.told_off_s_max is not None:
-            urls = {name: f"http://{address}:{API_PORT}" for name, address in addresses.items()}
-            self.status_recorder = StatusRecorder(self.observer, urls, self.directory / "secrets" / "operator", GROUP)
         if self.scenario.expect.critical_alerts is not None:
             targets = [f"{address}:{API_PORT}" for address in addresses.values()]
             self.alert_recorder = AlertRecorder(observer_host, self.directory / "prometheus", self.observer, targets)
@@ -332,6 +329,7 @@ class Lab:
             host.config_file.write_text(yaml.safe_dump(tree | channels, sort_keys=False), encoding="utf-8")
         group = self._load_configuration(next(iter(self.hosts.values())).config_file).groups[GROUP]
         self.renew_s = sentinel_of(group).every if group.has_external_failover else group.lease.renew
+        self.ttl_s = group.lease.ttl
 
     def _start_cloud(self) -> ConfigTree | None:
         routing = self.scenario.routing

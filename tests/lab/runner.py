@@ -17,10 +17,11 @@ from tests.lab.measurement import measures
 from tests.lab.measurement.measures import Samples
 from tests.lab.measurement.polling_connection import now_ns
 from tests.lab.measurement.processes import TimelineEntry
-from tests.lab.measurement.status_recorder import reported_outage_s
+from tests.lab.measurement.status_recorder import StatusRecorder, reported_outage_s
 from tests.lab.network import LabFailed
 from tests.lab.other_groups import RunningGroup
 from tests.lab.reported_downtime import Downtimes, check_downtimes, check_messages, read_downtimes
+from tests.lab.reported_promises import changes_of_verdict, check_promises, recording_status
 from tests.lab.scenario import GROUP, TAIL_S, Expect, Scenario
 from tests.lab.steps import FENCING_FAULTS, Event, Step
 
@@ -88,7 +89,7 @@ class Outcome:
     pages: int = 0
     other_groups: dict[str, GroupOutcome] = field(default_factory=dict)
     told_outage_s: float | None = None
-    """The outage as the agents reported it while it lasted. It is measured only if an expectation uses it."""
+    """The outage as the agents reported it while it lasted."""
     downtimes: Downtimes = field(default_factory=dict)
     message_faults: list[str] = field(default_factory=list)
     alerts: list[str] = field(default_factory=list)
@@ -117,16 +118,19 @@ def run(
     if untimed:
         scenario = scenario.untimed
     with Lab(scenario, on_progress, coordinator=coordinator, in_memory=untimed and scenario.busy is None, untimed=untimed) as lab:
+        exits = contextlib.ExitStack()
         try:
             lab.start()
             start_ns = now_ns()
             counts = _count_instabilities(lab)
             outcome = Outcome(name)
+            recorder = exits.enter_context(recording_status(lab))
             first_step_ns, timeouts = _execute_steps(lab, outcome, start_ns)
             increases = (after - before for before, after in zip(counts, _count_instabilities(lab), strict=True))
             outcome.coordinator_elections, outcome.failsafe_periods = increases
-            _fill_outcome(lab, outcome, start_ns, first_step_ns or start_ns, timeouts)
+            _fill_outcome(lab, outcome, start_ns, first_step_ns or start_ns, timeouts, recorder)
         finally:
+            exits.close()
             if logs is not None:
                 lab.save_logs(logs)
         if not outcome.ok:
@@ -232,6 +236,7 @@ def _execute_step(lab: Lab, step: Step) -> None:
         lab.leader_at_fault = (lab.leader(), began_ns)
     sentence = injection.execute(lab, step)
     lab.timeline.append(TimelineEntry(began_ns, f"step: {sentence}"))
+    lab.step_periods_s.append((began_ns / 1e9, now_ns() / 1e9))
 
 
 def _sleep_until(lab: Lab, end_ns: int) -> None:
@@ -240,7 +245,7 @@ def _sleep_until(lab: Lab, end_ns: int) -> None:
         time.sleep(min(remaining_s, POLL_INTERVAL_S))
 
 
-def _fill_outcome(lab: Lab, outcome: Outcome, start_ns: int, first_step_ns: int, timeouts: list[str]) -> None:
+def _fill_outcome(lab: Lab, outcome: Outcome, start_ns: int, first_step_ns: int, timeouts: list[str], recorder: StatusRecorder) -> None:
     """Fill `outcome` with the run's measurements and its violated expectations.
 
     The final wait for the group to settle is excluded from all durations, except from an outage that has not ended.
@@ -285,14 +290,15 @@ def _fill_outcome(lab: Lab, outcome: Outcome, start_ns: int, first_step_ns: int,
     outcome.blind_s = round(measures.blind_s(samples), 3)
     outcome.leader_changes = _leader_changes(lab, first_step_ns)
     outcome.coordinator_outage_s = round(measures.longest_false_s(lab.observer.coordinator_takes_writes, first_step_ns, closed_ns), 3)
-    if lab.status_recorder is not None:
-        lab.status_recorder.stop()
-        outcome.told_outage_s = round(reported_outage_s(lab.status_recorder.samples, first_step_ns, end_ns), 3)
+    recorder.stop()
+    outcome.told_outage_s = round(reported_outage_s(recorder.samples, first_step_ns, end_ns), 3)
     if lab.alert_recorder is not None:
         lab.alert_recorder.stop()
         outcome.alerts = sorted(lab.alert_recorder.fired)
         outcome.alerted_after_s = measures.alerted_after_s(ledger, lab.alert_recorder.fired.values())
     _compare_reports(lab, outcome, start_ns, stopped_ns)
+    outcome.message_faults += check_promises(lab, recorder.statements, stopped_ns)
+    lab.timeline += changes_of_verdict(recorder.statements)
     outcome.timeline = build_timeline(lab, samples, start_ns)
     outcome.failed = [*timeouts, *lab.script_failures, *check_expectations(lab.scenario, outcome)]
     outcome.ok = not outcome.failed

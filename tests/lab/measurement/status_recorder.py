@@ -13,8 +13,8 @@ from pathlib import Path
 
 from tests.lab.measurement.polling_connection import now_ns
 from tests.lab.measurement.processes import Observer
+from tests.lab.measurement.promises import Statement
 
-POLL_INTERVAL_S = 0.1
 REQUEST_TIMEOUT_S = 0.5
 
 
@@ -30,13 +30,16 @@ class StatusSample:
 class StatusRecorder:
     """Polls every agent for the group's status. `urls` has the API address of each host."""
 
-    def __init__(self, observer: Observer, urls: Mapping[str, str], token_file: Path, group: str) -> None:
+    def __init__(self, observer: Observer, urls: Mapping[str, str], token_file: Path, group: str, interval_s: float) -> None:
+        self._interval_s = interval_s
         self._observer = observer
         self._token_file = token_file
         self._group = group
         self._stopped = threading.Event()
-        self._threads = [threading.Thread(target=self._poll, args=(url,), daemon=True) for url in urls.values()]
+        self._threads = [threading.Thread(target=self._poll, args=item, daemon=True) for item in urls.items()]
         self.samples: list[StatusSample] = []
+        self.statements: list[Statement] = []
+        """Each verdict during an outage."""
 
     def start(self) -> None:
         self._token = self._token_file.read_text(encoding="ascii").strip()
@@ -48,13 +51,16 @@ class StatusRecorder:
         for thread in self._threads:
             thread.join(10 * REQUEST_TIMEOUT_S)
 
-    def _poll(self, url: str) -> None:
-        while not self._stopped.wait(POLL_INTERVAL_S):
+    def _poll(self, node: str, url: str) -> None:
+        while not self._stopped.wait(self._interval_s):
             group = self._get_json(f"{url}/api/v1/groups/{self._group}")
             writes = (group.get("writes") or {}) if isinstance(group, dict) else {}
             if writes.get("taken") is not None:
                 at_ns = now_ns()
                 self.samples.append(StatusSample(at_ns, at_ns - int(writes["for_s"] * 1e9), writes["taken"]))
+            if writes.get("taken") is False and (verdict := group.get("verdict")):
+                text = f"{verdict['sentence']}; {verdict['why']}. {verdict['step']['words']}: {verdict['step']['command']}"
+                self.statements.append(Statement(now_ns() / 1e9, node, text))
 
     def _get_json(self, url: str) -> object:
         status, text = self._observer.request(url, timeout_s=REQUEST_TIMEOUT_S, bearer=self._token)

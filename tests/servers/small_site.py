@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import os
 import sys
 from collections.abc import AsyncIterator, Callable, Mapping
 from dataclasses import dataclass, replace
@@ -18,6 +19,7 @@ from tests.bench.service_agents import ServiceAgents, group_of, service_agents
 from tests.polling import eventually_async
 
 NODES = ("n1", "n2", "n3")
+TOKEN = "the-token-of-the-operator"
 
 
 @dataclass
@@ -32,6 +34,7 @@ class Site:
         reader, writer = await asyncio.open_connection(*self.api[node].split(":"))
         content = "" if body is None else json.dumps(body)
         headers = f"Host: 127.0.0.1\r\nConnection: close\r\nContent-Type: application/json\r\nContent-Length: {len(content)}"
+        headers += f"\r\nAuthorization: Bearer {TOKEN}"
         writer.write(f"{'GET' if body is None else 'POST'} {path} HTTP/1.1\r\n{headers}\r\n\r\n{content}".encode())
         return reader, writer
 
@@ -51,7 +54,11 @@ class Site:
     async def quorate(self, node: str, *arguments: str) -> tuple[int | None, str]:
         command = (sys.executable, "-m", "agent", *arguments, "--config", self.agents.directory / f"{node}.yaml", "--node", node)
         process = await asyncio.create_subprocess_exec(
-            *command, stdin=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT
+            *command,
+            stdin=asyncio.subprocess.DEVNULL,
+            stdout=asyncio.subprocess.PIPE,
+            stderr=asyncio.subprocess.STDOUT,
+            env={**os.environ, "QUORATE_TOKEN": TOKEN},
         )
         output, _ = await process.communicate()
         return process.returncode, output.decode()
@@ -71,7 +78,11 @@ async def small_site(tmp_path: Path, checks: Mapping[str, object] | None = None)
     """Yield the site once its group is healthy. Its proxy and its Alertmanager do not exist."""
     api = {node: f"127.0.0.1:{free_port()}" for node in NODES}
     haproxy = {"socket": str(tmp_path / "haproxy.sock"), "backend": "shop", "servers": {"blue": ["b1"], "green": ["g1"]}}
+    tokens = tmp_path / "tokens.yaml"
+    tokens.write_text(f"tokens: [{{name: anna, roles: [operator], token: {TOKEN}}}]", encoding="utf-8")
+    tokens.chmod(0o600)
     configuration = {
+        "api": {"tokens_file": str(tokens)},
         "coordination": {"local": {"path": str(tmp_path / "store.sqlite")}},
         "nodes": {node: {"api": address} for node, address in api.items()},
         "groups": {"main": group_of(NODES)},

@@ -138,6 +138,11 @@ async def test_verdicts_counts_and_history_until_the_agent_hangs(site: Site, bro
     assert f"{status['silences'][0]['who']}: upgrade" in await page.text(f"[data-key='{node}/shop']")
     await page.wait_for_text("article", f"Failover to {status['groups'][0]['heirs'][0]} is ")
 
+    await page.press(".orders button")
     freeze(site.agents.pid(node))
+    for _ in range(2):
+        await page.confirm()
+    await page.wait_for_text("#order-answer", "This agent is unreachable. Nothing was sent.")
+    await page.press("#order-leave")
     await page.wait_for_text("body", "This agent is unreachable")
     assert not re.findall("healthy|ready", f"{await page.text('body')} {(await page.tab())[1]}")

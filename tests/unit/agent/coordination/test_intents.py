@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import asyncio
 import json
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -15,11 +16,14 @@ from agent.decision.command import IntentOutcome
 from agent.decision.lease import LeaseRecord, LeaseState, Terms, encode_record, intent_key, lease_key
 from agent.decision.transaction import Entry, Operation, Verb
 from agent.decision.view import Intent, IntentKind
+from agent.operations import expiry
 from agent.toolkit.errors import CoordinationRefused
 from agent.toolkit.instant import Instant
+from tests.polling import holds_async
 from tests.unit.agent.node_harness import ShiftedClock
 
 STORED = StoredIntent(IntentKind.SWITCHOVER, "b", 3, "ada", "maintenance of a", 1_700_000_000.5)
+RECORD = LeaseRecord("pg", "a", "boot", 5, 1, "n", Terms(5, 0.5), LeaseState.HELD, ("a", "b"), 1)
 SEEN_AT = Instant(1, 2)
 CLOCK = ShiftedClock()
 
@@ -59,8 +63,7 @@ def test_unreadable_intent_decodes_to_none(value: bytes) -> None:
 
 
 async def test_submitted_intent_is_stored_with_operator_reason_and_current_epoch(coordinator: LocalCoordinator) -> None:
-    record = LeaseRecord("pg", "a", "boot", 5, 1, "n", Terms(5, 0.5), LeaseState.HELD, ("a", "b"), 1)
-    await coordinator.transact((Operation(Verb.SET, lease_key("pg"), value=encode_record(record)),), 5)
+    await coordinator.transact((Operation(Verb.SET, lease_key("pg"), value=encode_record(RECORD)),), 5)
     intent_id = await submit(coordinator, CLOCK, "pg", IntentKind.SWITCHOVER, "b", "ada", "x" * 1000)
     stored = decode(StoredIntent, (await entries(coordinator))[intent_key("pg", intent_id)].value)
     assert stored is not None
@@ -138,3 +141,25 @@ async def test_unreadable_intents_are_deleted_like_finished_ones(coordinator: Lo
 def test_a_request_with_a_field_of_a_newer_version_is_still_pending() -> None:
     newer = json.dumps({**json.loads(encode(STORED)), "deadline_s": 5}).encode()
     assert decode_intent("i", 7, newer, SEEN_AT) == Intent("i", 7, IntentKind.SWITCHOVER, "b", 3, "ada", "maintenance of a", SEEN_AT)
+
+
+async def test_request_for_an_epoch_that_has_ended_is_not_stored(coordinator: LocalCoordinator) -> None:
+    await coordinator.transact((Operation(Verb.SET, lease_key("pg"), value=encode_record(RECORD)),), 5)
+    with pytest.raises(CoordinationRefused, match="has just changed"):
+        await submit(coordinator, CLOCK, "pg", IntentKind.SWITCHOVER, None, "ada", "", seen_epoch=RECORD.epoch - 1)
+    assert await entries(coordinator) == {}
+    assert await submit(coordinator, CLOCK, "pg", IntentKind.SWITCHOVER, None, "ada", "", seen_epoch=RECORD.epoch)
+
+
+async def test_request_expires_only_if_no_leader_finishes_it(coordinator: LocalCoordinator, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(expiry, "LEADER_WAIT_S", 0)
+    monkeypatch.setattr(expiry, "POLL_S", 0.01)
+    clock = ShiftedClock()
+    identities = [await submit_pause(coordinator), await submit_pause(coordinator)]
+    await finish(coordinator, identities[0])
+    waits = asyncio.gather(*(expiry.expire_unless_finished(coordinator, clock, "pg", identity, str) for identity in identities))
+    await holds_async(lambda: not waits.done(), 0.2)
+    clock.shift_s = expiry.TIMEOUT_S
+    await waits
+    stored = await entries(coordinator)
+    assert [decode(StoredIntent, stored[intent_key("pg", identity)].value).outcome for identity in identities] == ["done", "expired"]

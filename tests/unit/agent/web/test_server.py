@@ -164,6 +164,8 @@ async def test_tls_server_accepts_https_and_rejects_plain_http(tls: tuple[ApiTls
     ca.configure_trust(trusting)
     async with serving(FakeAgent(), tls=configured.model_copy(update={"client_ca": None})) as port:
         assert await https(port, trusting) == 200
+        async with aiohttp.request("POST", f"https://127.0.0.1:{port}/api/v1/remediations/pause", json={}, ssl=trusting) as response:
+            assert response.status == 202, "the age of a change is read from the socket under TLS too"
         with pytest.raises(aiohttp.ClientError):
             await http_request(port, "/livez")
 

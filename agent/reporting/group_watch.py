@@ -65,7 +65,7 @@ class GroupWatch:
         self._is_formed = False
         """Whether the group has served clients. The time before that is not downtime."""
         self._has_past = last_seen is not None
-        """Whether an earlier agent process has seen a lease, or the lease is old."""
+        """Whether an earlier agent process has seen a lease, or the lease is old or was lost."""
         self._first_observed_at: Instant | None = None
         self._starting_since: dict[str, Instant] = {}
         self._lease_state: tuple[int, LeaseState] | None = None
@@ -148,7 +148,10 @@ class GroupWatch:
     def _note_starts(self, view: View, now: Instant) -> None:
         renew_s = view.group.renew_s
         self._first_observed_at = self._first_observed_at or now
-        self._has_past |= view.lease.record is not None and view.lease.record.sequence * renew_s >= START_S
+        record = view.lease.record
+        self._has_past |= (
+            view.highest_epoch > 1 or view.coordination.went_back or (record is not None and record.sequence * renew_s >= START_S)
+        )
         self._starting_since = {
             name: self._starting_since.get(name, now)
             for name, member in view.members.items()

@@ -64,7 +64,8 @@ def test_the_status_names_the_cause_and_what_to_do(outages: Outages) -> None:
     for name, _, decision, status in outages:
         verdict = status.verdict
         assert verdict is not None, name
-        assert verdict.level is Level.BAD, name
+        is_new = decision.situation is Situation.UNFORMED and not decision.context.view.highest_epoch
+        assert verdict.level is (Level.FAIR if is_new else Level.BAD), name
         assert verdict.why, name
         assert verdict.step.words, name
         if decision.context.view.orders:

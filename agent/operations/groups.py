@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from agent.configuration.sections.remediations import ALL
 from agent.coordination import orders
 from agent.coordination.coordinator import Coordinator
-from agent.coordination.history import HistoryEntry, RecordedOutage, read_history, recorded_outages
+from agent.coordination.history import HistoryEntry, HistoryReason, RecordedOutage, read_history, recorded_outages
 from agent.coordination.intents import StoredIntent, submit
 from agent.coordination.job_marker import JobMarker, find_marker
 from agent.coordination.values import decode
@@ -108,8 +108,19 @@ class GroupOperations:
     async def outages(self, group: str) -> list[RecordedOutage] | None:
         """Return the outages in the group's history, or None if that cannot be read soon."""
         with contextlib.suppress(CoordinationError, TimeoutError):
-            return recorded_outages(await asyncio.wait_for(self.history(group), OUTAGES_TIMEOUT_S))
+            entries = await asyncio.wait_for(self.history(group), OUTAGES_TIMEOUT_S)
+            outages = recorded_outages((*entries, *self._ongoing_outage(group)))
+            return outages if outages and outages[-1].paused_until_wall_s else recorded_outages(entries)
         return None
+
+    def _ongoing_outage(self, group: str) -> Iterator[HistoryEntry]:
+        """Yield the entry that the current outage would have. It is needed in a pause, which the nodes record without its outages."""
+        loop = self._loops.get(group)
+        if loop is not None and (downtime_s := loop.context.runtime_state.downtime_s(self._clock.now())):
+            wall_s = self._clock.wall_s()
+            yield HistoryEntry(
+                0, "", None, HistoryReason.BACK, wall_s - downtime_s, wall_s, downtime_s, None, None, "clients are not served"
+            )
 
     def _reachable_coordinators(self, group: str) -> tuple[Coordinator, ...]:
         """Return the group's reachable coordinators. If there is none, return the active one, so that its error is reported."""

@@ -58,9 +58,10 @@ def problems(group: GroupStatus, verdict_text: str) -> Iterator[str]:
     if group.lost_site is not None:  # all other problems are consequences of the lost site
         return
     repeated = _repeated_reasons(group)
-    for reason in group.blocking[:1] if Blocker.WENT_BACK in group.blockers else group.blocking:  # the others rest on outdated data
+    blocking = () if group.writes is not None and group.writes.is_promoting else group.blocking
+    for reason in blocking[:1] if Blocker.WENT_BACK in group.blockers else blocking:  # the others rest on outdated data
         if reason not in verdict_text and reason not in repeated:
-            yield f"failover is blocked; {reason}"
+            yield f"failover is not possible; {reason}"
     yield from group.problems if verdict_text else problem_lines(group.findings, None)
     for subject, fault in _faults(group):
         if fault not in verdict_text:

@@ -187,7 +187,7 @@ def _bars(timeline: Timeline, query: UptimeQuery) -> str:
 
 
 def _outage(subject: Subject, node: str, span: Span, query: UptimeQuery) -> Outage:
-    is_ongoing = span.is_outage and span.end_ms >= query.now_ms
+    is_ongoing = (span.is_outage or span.cause == NO_WRITES) and span.end_ms >= query.now_ms
     paused_s = span.maintenance_ms / 1000 if span.state is State.MAINTENANCE else 0.0
     times_s = (span.start_ms / 1000, span.end_ms / 1000, span.unhealthy_ms / 1000)
     return Outage(subject.kind, subject.name, node, *times_s, span.outages, span.cause, span.note, is_ongoing, paused_s)

@@ -34,7 +34,7 @@ def budget_text(objective: Objective) -> str:
 def length_text(outage: Outage) -> str:
     """Return how long an outage has lasted and, if it has passing runs or was not always observed, for how long it was seen."""
     if outage.maintenance_s:
-        return f"{format_precisely(outage.maintenance_s)}, in a pause"
+        return f"{format_precisely(outage.maintenance_s)}, in a pause" + ", ongoing" * outage.is_ongoing
     span_s = outage.end_wall_s - outage.start_wall_s
     down = format_precisely(outage.down_s)
     has_gaps = outage.count == 1 and span_s - outage.down_s >= MIN_GAP_S

@@ -17,7 +17,9 @@ from aiohttp.test_utils import RawTestServer
 from agent.demo import client
 from agent.demo.throwaway_postgres import free_port
 from tests.bench.service_agents import service_agents
+from tests.plugins.left_out import require_part
 from tests.polling import WAIT_LIMIT_S, eventually_async
+from tests.servers.redis_group import running_redis_group
 
 pytestmark = pytest.mark.extended
 
@@ -65,3 +67,20 @@ async def test_failed_runs_count_and_omissions_are_reported(tmp_path: Path) -> N
         file.unlink()
         file.mkdir()
         assert await eventually_async(failed_preconditions) == ["availability_history"]
+
+
+@pytest.mark.timeout(400)
+async def test_outage_in_a_pause_is_listed_while_it_lasts(tmp_path: Path) -> None:
+    async def outages() -> list[dict]:
+        async with session.get("/api/v1/uptime?name=cache") as response:
+            return (await response.json())["outages"]
+
+    async def long_outages() -> list[dict]:
+        return [outage for outage in await outages() if outage["maintenance_s"] > 3]
+
+    async with running_redis_group(require_part("Redis"), tmp_path) as group, aiohttp.ClientSession(f"http://{group.api['r1']}") as session:
+        command = ("pause", "cache", "--yes", "--reason", "a restore", "--config", str(tmp_path / "quorate.yaml"))
+        assert await (await asyncio.create_subprocess_exec(sys.executable, "-m", "agent", *command)).wait() == 0
+        group.kill(await group.leader())
+        (outage,) = await eventually_async(long_outages)
+    assert (outage["is_ongoing"], outage["down_s"]) == (True, 0)

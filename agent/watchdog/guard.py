@@ -254,7 +254,7 @@ class Guard:
             return _refused(result)
         suspension = watch.suspension or Suspension(watch.state.target, watch.spared_peers)
         try:
-            self._on_disk(request.group, suspension.end, deadline.at)
+            watch.idle_backends = self._on_disk(request.group, suspension.end, deadline.at)
         except OSError as error:
             self._kill_suspended(request.group, watch, error)
             return Refused("host", f"cannot continue the server ({error.strerror})")
@@ -363,6 +363,8 @@ class Guard:
                 self._attempt_kill(group, watch, "the lease expired")
             elif watch.state.suspended_until is not None:
                 self._advance_suspension(group, watch, now)
+            else:
+                watch.idle_backends.advance(now)
         for group, watch in self._watches.items():
             self._finish_fence(group, watch)
             if watch.fence is not None and watch.fence.is_over_budget:  # clients must not reach processes that cannot be killed
@@ -404,6 +406,7 @@ class Guard:
         """Make one attempt to kill the service's processes, if one is due."""
         now = read_clocks()
         watch.suspension = None
+        watch.idle_backends.pids.clear()
         fence = watch.fence or Fence(now, cause)
         if now.raw_ns < fence.next_attempt_ns:
             return
@@ -494,8 +497,10 @@ class Guard:
         return max(0, min((_wait_ns(watch, now) for watch in self._watches.values()), default=NANOSECONDS))
 
     def abandon_suspensions(self) -> None:
-        """Kill the suspended services, which no other process could continue."""
+        """Kill the suspended services, which no other process could continue, and leave no process of the others stopped."""
         for watch in self._watches.values():
+            if watch.state.suspended_until is None and not watch.state.latched:
+                watch.idle_backends.continue_next(len(watch.idle_backends.pids))
             watch.state = rules.abandon_suspension(watch.state)
 
     def exit_blocker(self) -> str:
@@ -544,6 +549,8 @@ def _wait_ns(watch: GuardedGroup, now: Moment) -> int:
         return watch.fence.next_attempt_ns - now.raw_ns if watch.fence else 0
     if state.suspended_until is not None:
         return watch.next_poll_ns - now.raw_ns if watch.suspension and watch.suspension.is_complete else 0
+    if watch.idle_backends.pids:
+        return KILL_INTERVAL_NS
     if rules.must_hold(state, now):
         return watch.next_poll_ns - now.raw_ns
     if state.deadline is None or state.paused:

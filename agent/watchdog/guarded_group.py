@@ -10,7 +10,7 @@ from typing import NamedTuple
 from agent.watchdog.deadline import NANOSECONDS, GroupState, Moment, Target
 from agent.watchdog.process import PidAndStartTime
 from agent.watchdog.protocol import Fenced
-from agent.watchdog.suspension import Suspension
+from agent.watchdog.suspension import IdleBackends, Suspension
 
 
 class Fence(NamedTuple):
@@ -34,6 +34,7 @@ class GuardedGroup:
         self.state = GroupState(target)
         self.fence: Fence | None = None
         self.suspension: Suspension | None = None
+        self.idle_backends = IdleBackends([])
         self.spared_peers: tuple[str, ...] = ()
         self.agent_process: PidAndStartTime | None = None
         """The agent that has allowed the suspension. No other process would continue the service."""

@@ -5,7 +5,9 @@ deadline.py decides when a server is suspended and when it may continue. Any OSE
 
 from __future__ import annotations
 
+import contextlib
 import errno
+import os
 import signal
 from collections.abc import Iterable, Iterator
 from itertools import islice
@@ -19,6 +21,9 @@ from agent.watchdog.sockets import Listener
 
 ITEMS_PER_STEP = 200
 """This many sockets or processes take a few milliseconds, so a server with thousands does not delay the deadline of another group."""
+EXITS_AT_ONCE = 8
+EXIT_TIMEOUT_NS = NANOSECONDS // 10
+"""Idle backends continue in groups of that size, each when the previous one has exited or this time has passed."""
 _REMEDIES = {errno.ENOSYS: "; Linux 5.6 or later is required", errno.EPERM: "; grant the watchdog CAP_SYS_PTRACE"}
 
 
@@ -60,6 +65,7 @@ class Suspension:
         """Whether the VIPs have yet to be removed."""
         self._next_to_verify = 0
         self._closed_listeners: list[Listener] = []
+        self._idle_backends: list[int] = []
         self._remaining_work = self._disconnect_clients()
 
     @property
@@ -131,7 +137,10 @@ class Suspension:
         usual_descriptor = 0
         for pid in self.pids:
             is_main = pid == self._closed_listeners[0].pid
-            for descriptor, borrowed in () if _is_streaming_wal(pid) else sockets.sockets_of(pid, usual_descriptor):
+            title = title_of(pid).split()
+            if title[-1:] == ["idle"] and not is_main:
+                self._idle_backends.append(pid)
+            for descriptor, borrowed in () if _is_streaming_wal(title) else sockets.sockets_of(pid, usual_descriptor):
                 is_client = sockets.endpoint_of(borrowed) in endpoints and sockets.peer_of(borrowed) not in (None, *self._spared_peers)
                 if is_client:
                     sockets.disconnect(borrowed)
@@ -140,16 +149,41 @@ class Suspension:
                     usual_descriptor = descriptor
                     break
 
-    def end(self, deadline: Moment) -> None:
-        """Reopen the listening sockets and continue the processes, unless the new deadline has passed meanwhile."""
+    def end(self, deadline: Moment) -> IdleBackends:
+        """Reopen the listening sockets and continue the processes, unless the new deadline has passed meanwhile. Return those left."""
         for listener in self._closed_listeners:
             sockets.listen_again(listener)
         if has_passed(deadline, read_clocks()):
             raise TimeoutError(errno.ETIMEDOUT, "the new deadline passed before it could continue")
-        list(signal_all(self._target.data_dir, self._target.uid, signal.SIGCONT))
+        later = self._idle_backends[ITEMS_PER_STEP:]
+        list(signal_all(self._target.data_dir, self._target.uid, signal.SIGCONT, {*later}))
+        return IdleBackends(later)
 
 
-def _is_streaming_wal(pid: int) -> bool:
+class IdleBackends:
+    """The backends that are still stopped after a suspension. Each holds no lock, and exits when it continues.
+
+    Thousands that did so together would starve the server and the coordinator on its host for longer than a lease.
+    """
+
+    def __init__(self, pids: list[int]) -> None:
+        self.pids = pids
+        self._exiting: list[int] = []
+        self._next_group_ns = 0
+
+    def advance(self, now: Moment) -> None:
+        if self.pids and (now.raw_ns >= self._next_group_ns or all(is_stopped(pid) is None for pid in self._exiting)):
+            self._next_group_ns = now.raw_ns + EXIT_TIMEOUT_NS
+            self.continue_next(EXITS_AT_ONCE)
+
+    def continue_next(self, count: int) -> None:
+        self._exiting = self.pids[:count]
+        del self.pids[:count]
+        for pid in self._exiting:
+            with contextlib.suppress(OSError):
+                os.kill(pid, signal.SIGCONT)
+
+
+def _is_streaming_wal(title: list[str]) -> bool:
     """Return whether this is a physical WAL sender. It runs no SQL, and commits would wait for its standby to reconnect."""
-    words = title_of(pid).split()
-    return "walsender" in words and words[-2:-1] == ["streaming"]
+    return "walsender" in title and title[-2:-1] == ["streaming"]

@@ -25,7 +25,7 @@ from agent.watchdog.host import read_clocks
 from agent.watchdog.process import is_stopped, service_pids
 from agent.watchdog.process_access import inspect
 from agent.watchdog.protocol import MAX_FENCE_BUDGET_S, AllowSuspension, Continue, Done, Register, SuspendNow
-from agent.watchdog.suspension import ITEMS_PER_STEP, Suspension
+from agent.watchdog.suspension import EXITS_AT_ONCE, ITEMS_PER_STEP, Suspension
 from tests.features import require_socket_borrowing
 from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.servers.postgres import copy_new_cluster, require_postgres
@@ -182,6 +182,29 @@ async def test_open_transaction_is_rolled_back_without_a_crash_recovery(postgres
             await connection.commit()
     await postgres.resume()
     assert postgres_server.psql("SELECT n FROM orders FOR UPDATE") == "1"
+
+
+async def test_many_idle_backends_exit_a_few_at_a_time_while_the_server_already_serves(postgres_server):
+    require_socket_borrowing()
+    count = ITEMS_PER_STEP + 2 * EXITS_AT_ONCE
+    postgres_server.psql(f"ALTER SYSTEM SET max_connections = {count + 20}")
+    postgres_server.stop()
+    postgres_server.start()
+    directory = postgres_server.data_dir
+    suspension = Suspension(Target(str(directory), directory.stat().st_uid, MAX_FENCE_BUDGET_S, (), TargetKind.POSTGRES), ())
+    with contextlib.ExitStack() as stack:
+        for _ in range(count):
+            stack.callback(psycopg.connect(postgres_server.socket_dsn()).close)
+        while not suspension.is_complete:
+            suspension.advance()
+    backends = suspension.end(Moment(*(ns + int(LONG_S * NANOSECONDS) for ns in read_clocks())))
+    later = backends.pids.copy()
+    assert postgres_server.psql("SELECT 1") == "1"
+    backends.advance(read_clocks())
+    assert [pid for pid in later if is_stopped(pid)] == later[EXITS_AT_ONCE:] != []
+    await eventually_async(
+        lambda: backends.advance(read_clocks()) or not {*later} & {*service_pids(str(directory), directory.stat().st_uid)}
+    )
 
 
 STOPS_BEFORE_ACCEPT = """

@@ -7,7 +7,7 @@ backups: true
 workload: {every: 500ms}
 steps:
   - {wait: 25s, host: [h1, h2], shell: quorate backup setup main}
-  - {wait: 20s, host: h1, shell: "quorate status --check || code=$?; test ${code:-0} = 1"}
+  - {wait: 20s, host: h1, shell: "{ quorate status --check || true; } | grep 'main-backup is degraded'"}
   - {wait: 0s, host: h1, shell: "quorate backup run main; eventually quorate status --check"}
   - {wait: 120s, host: h1, shell: "until [[ $(date +%S) == [0-2]? ]]; do sleep 1; done"}
   - {wait: 0s, fault: config_change, host: [h1, h2, h3], set: {groups.main.backups.schedules: [{schedule: "* * * * *"}]}}

@@ -21,9 +21,11 @@ from agent.watchdog.sockets import Listener
 
 ITEMS_PER_STEP = 200
 """This many sockets or processes take a few milliseconds, so a server with thousands does not delay the deadline of another group."""
+FIRST_EXITS = 50
+"""This many idle backends continue with the server."""
 EXITS_AT_ONCE = 8
 EXIT_TIMEOUT_NS = NANOSECONDS // 10
-"""Idle backends continue in groups of that size, each when the previous one has exited or this time has passed."""
+"""The others continue in groups of that size, each when the previous one has exited or this time has passed."""
 _REMEDIES = {errno.ENOSYS: "; Linux 5.6 or later is required", errno.EPERM: "; grant the watchdog CAP_SYS_PTRACE"}
 
 
@@ -155,7 +157,7 @@ class Suspension:
             sockets.listen_again(listener)
         if has_passed(deadline, read_clocks()):
             raise TimeoutError(errno.ETIMEDOUT, "the new deadline passed before it could continue")
-        later = self._idle_backends[ITEMS_PER_STEP:]
+        later = self._idle_backends[FIRST_EXITS:]
         list(signal_all(self._target.data_dir, self._target.uid, signal.SIGCONT, {*later}))
         return IdleBackends(later)
 

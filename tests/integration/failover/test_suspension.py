@@ -25,7 +25,7 @@ from agent.watchdog.host import read_clocks
 from agent.watchdog.process import is_stopped, service_pids
 from agent.watchdog.process_access import inspect
 from agent.watchdog.protocol import MAX_FENCE_BUDGET_S, AllowSuspension, Continue, Done, Register, SuspendNow
-from agent.watchdog.suspension import EXITS_AT_ONCE, ITEMS_PER_STEP, Suspension
+from agent.watchdog.suspension import EXITS_AT_ONCE, FIRST_EXITS, ITEMS_PER_STEP, Suspension
 from tests.features import require_socket_borrowing
 from tests.polling import WAIT_LIMIT_S, eventually_async
 from tests.servers.postgres import copy_new_cluster, require_postgres
@@ -186,8 +186,8 @@ async def test_open_transaction_is_rolled_back_without_a_crash_recovery(postgres
 
 async def test_many_idle_backends_exit_a_few_at_a_time_while_the_server_already_serves(postgres_server):
     require_socket_borrowing()
-    count = ITEMS_PER_STEP + 2 * EXITS_AT_ONCE
-    postgres_server.psql(f"ALTER SYSTEM SET max_connections = {count + 20}")
+    count = FIRST_EXITS + 2 * EXITS_AT_ONCE
+    postgres_server.psql(f"ALTER SYSTEM SET max_connections = {2 * count}")
     postgres_server.stop()
     postgres_server.start()
     directory = postgres_server.data_dir

@@ -73,16 +73,26 @@ open_idle() {
     eventually grep -q connected "$LAB/$1.idle"
 }
 
-# all_idle_ended: wait until every connection of `open_idle` has ended, and print how long after the last promotion that was.
+# all_idle_ended [EVENT [NAME]]: wait until every connection of `open_idle` has ended, and print how long after the last promotion, or the
+# last such event, that was.
 all_idle_ended() {
     local file promoted
-    promoted=$(grep -h '"service.promoted"' "$LAB"/h?/agent.log | grep -o '"timestamp": "[^"]*' | cut -d '"' -f 4 | sort | tail -1)
-    for file in "$LAB"/*.idle; do
+    promoted=$(grep -h "\"${1:-service.promoted}\"" "$LAB"/h?/agent.log | grep -o '"timestamp": "[^"]*' | cut -d '"' -f 4 | sort | tail -1)
+    for file in "$LAB"/${2:-*}.idle; do
         eventually grep -H ended "$file" > /dev/null || { echo "still waiting: $file"; return 1; }
         awk -v name="$(basename "$file" .idle)" -v at="$(date -d "$promoted" +%s.%N)" '/ended/ {printf "%s %+.2f s; ", name, $2 - at}' "$file"
         rm "$file"
     done
 }
+
+# lose PORT [FLAGS]: drop the packets from that port that have one of these TCP flags, such as fin,rst. Without flags, drop none again.
+lose() {
+    nft -f - <<< "table inet lost; delete table inet lost
+        table inet lost { chain input { type filter hook input priority 0; ${2:+tcp sport $1 tcp flags $2 drop;} }; }"
+}
+
+# has_continued COUNT: whether the primary on h1 has continued after that many suspensions.
+has_continued() { prints "$1" grep -c '"event": "service.continued"' "$LAB/h1/agent.log"; }
 
 subscriber() { PGHOST=$LAB/subscriber PGUSER=postgres PGPORT=5432 sql "$1"; }
 

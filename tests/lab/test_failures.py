@@ -67,7 +67,7 @@ def require_parts(file: Path, coordinator: str) -> None:
         needs.FAKETIME: scenario.has_clock_steps,
         alert_recorder.PART: scenario.expect.critical_alerts is not None,
         **{part: scenario.routing.dns == server for server, part in PARTS.items()},
-        **{part: part.lower() in text for part in ("PgBouncer", "Traefik")},
+        **{part: part.lower() in text for part in ("PgBouncer", "Traefik", "restic")},
     }
     for part in filter(is_needed.get, is_needed):
         require_part(part)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import shlex
 import signal
 import sys
@@ -357,6 +358,9 @@ def _shell(lab: Lab, step: Step) -> str:
     """Run the step's script on each of its hosts, or on the first running member. If the script fails, the run fails."""
     assert step.shell is not None
     hosts = _active_hosts(lab, step) if step.host is not None else [host for host in lab.members() if host.is_running][:1]
+    if step.host is not None and list(lab.select(step.host)) == [CLIENT]:
+        hosts = [copy.copy(lab.members()[0])]  # for the variables and programs of the engine
+        hosts[0].host = lab.client.host
     for host in hosts:
         lab.run_script(host, step.shell)
     return _describe(step.name, hosts)

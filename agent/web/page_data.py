@@ -72,8 +72,8 @@ class PageData:
 
     async def _of_history(self, request: web.Request) -> Build:
         group = request.query.get("name", "")
-        if not self._sources.groups.has_group(group):
-            raise web.HTTPNotFound(text="unknown group")
+        if not self._sources.groups.has_group(group):  # the page drops a removed group with its next status
+            return partial(history_view, group, (), self._wall_s())
         async with asyncio.timeout(COORDINATOR_TIMEOUT_S):
             return partial(history_view, group, await self._sources.groups.history(group), self._wall_s())
 

@@ -273,7 +273,7 @@ def complete_status(
     view = view_for_display(view, now)
     for_s = max(0.0, observer_elapsed_s(writes.since, now))
     writes_status = WritesStatus(writes.accepts_writes, writes.node, for_s, writes.sentence, _cause(writes, view), watch.is_awaited(now))
-    writes_status = watch.with_progress(writes_status, view, now)
+    writes_status = watch.with_progress(writes_status, group, view, now)
     members = tuple(_with_times(watch, member, view, now) for member in group.members)
     status = replace(group, members=members, writes=writes_status, heirs=candidates, changed_wall_s=watch.changed_wall_s)
     status = status if sites is None else replace(status, sites=sites.sites(view, now))

@@ -6,15 +6,17 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from agent.decision.blocker import Blocker
 from agent.decision.election.quorum import FRESH_PERIODS, is_fresh
 from agent.decision.high_water_mark import TimedMark
 from agent.decision.lease import LeaseRecord, LeaseState
 from agent.decision.replication.durability import SyncWait
 from agent.decision.sites import view_for_display
+from agent.decision.situation import Situation
 from agent.decision.view import ServiceState, View
 from agent.reporting.lag import LagWatch
 from agent.reporting.stall import Stall, is_stall, may_be_delayed, without_time_led
-from agent.reporting.status import WritesStatus
+from agent.reporting.status import GroupStatus, WritesStatus
 from agent.reporting.write_availability import (
     WriteAvailability,
     WriteObservation,
@@ -35,6 +37,15 @@ PROMOTION_PERIODS = 3
 """The election and the promotion of an ordinary failover take less than this many renewal periods."""
 START_S = 600.0
 """How long a new group may take to accept its first write, and a member's server to start, before that counts as a failure."""
+PROMOTION_SITUATIONS = frozenset(
+    {Situation.PROMOTING, Situation.LEADING, Situation.FOLLOWING, Situation.REJOINING, Situation.DIVERGED, Situation.WITNESSING}
+)
+"""The states that a node can be in while a member is being promoted."""
+NO_HINDRANCE_TO_PROMOTION = frozenset(
+    {Blocker.NO_HEIR, Blocker.LAG, Blocker.SYNC_SET, Blocker.TERMS_DIFFER, Blocker.TOO_FEW_VOTERS}
+    | {Blocker.DEBTS, Blocker.COOLDOWN, Blocker.SITE_DELAY}
+)
+"""These concern the failover after the current one, or only delay it."""
 MAX_UNNOTICED_REBOOT_TTLS = 2.0
 """A longer absence of the leader is noticed before it returns, so older probes have failed for another reason."""
 
@@ -127,23 +138,30 @@ class GroupWatch:
         if record is not None and writes.accepts_writes and writes.node == record.holder:
             self._served_epoch = record.epoch
 
-    def with_progress(self, writes: WritesStatus, view: View, now: Instant) -> WritesStatus:
+    def with_progress(self, writes: WritesStatus, group: GroupStatus, view: View, now: Instant) -> WritesStatus:
         """Add how far the recovery from an outage has come."""
         renew_s = view.group.renew_s
         failover_s = view.group.terms.takeover_wait_s + PROMOTION_PERIODS * renew_s
-        record = view.lease.record
         if writes.taken is not False:
             return replace(writes, failover_s=failover_s)
-        leader = view.members.get(record.holder) if record is not None and record.state is LeaseState.HELD else None
-        is_promoting = False
-        if record is not None and leader is not None and is_fresh(leader, renew_s, now) and record.epoch != self._served_epoch:
-            is_young = record.sequence * renew_s < failover_s and leader.state not in (ServiceState.DOWN, ServiceState.HUNG)
-            is_promoting = is_young or leader.state is ServiceState.STANDBY
+        is_unhindered = group.situation in PROMOTION_SITUATIONS and NO_HINDRANCE_TO_PROMOTION.issuperset(group.blockers)
+        is_promoting = is_unhindered and self._has_new_leader(view, failover_s, now)
         coordination = view.coordination
         is_connected = observer_elapsed_s(coordination.last_read_at or now, now) <= FRESH_PERIODS * renew_s
         ages_s = (observer_elapsed_s(at or now, now) for at in (self._lease_state_since, coordination.connected_since))
         is_stuck = is_connected and min(writes.for_s, *ages_s) >= failover_s
         return replace(writes, failover_s=failover_s, is_promoting=is_promoting, is_stuck=is_stuck)
+
+    def _has_new_leader(self, view: View, failover_s: float, now: Instant) -> bool:
+        """Return whether the lease is held by a sound member that has yet to accept writes."""
+        record = view.lease.record
+        if record is None or record.state is not LeaseState.HELD or record.epoch == self._served_epoch:
+            return False
+        leader = view.members.get(record.holder)
+        if leader is None or not is_fresh(leader, view.group.renew_s, now) or leader.problem:
+            return False
+        is_young = record.sequence * view.group.renew_s < failover_s
+        return leader.state is ServiceState.STANDBY or (is_young and leader.state in (ServiceState.PRIMARY, ServiceState.UNKNOWN))
 
     def _note_starts(self, view: View, now: Instant) -> None:
         renew_s = view.group.renew_s

@@ -81,7 +81,7 @@ def with_verdict(group: GroupStatus, local_node: str, advice: Advice | None = No
     if (lost_site := group.lost_site) is not None:
         return replace(group, verdict=_with_orders(_site_lost_verdict(group, lost_site, advice), group))
     needs_override = advice is not None and advice.plan.request.kind is not OrderKind.REINIT
-    verdict = _verdict(group, replace(group.writes, is_stuck=True) if needs_override else group.writes, local_node)
+    verdict = _verdict(group, replace(group.writes, is_stuck=True, is_promoting=False) if needs_override else group.writes, local_node)
     verdict = _with_orders(verdict, group) if advice is None else _with_advice(verdict, group, local_node, advice)
     verdict = _with_deadline(verdict, group, group.writes, local_node)
     failing = None if verdict.level is Level.GOOD else _first_with_error(group, local_node)
@@ -134,7 +134,7 @@ def _with_deadline(verdict: Verdict, group: GroupStatus, writes: WritesStatus, l
     obstacle = next((f"; {text}" for text in (*blocking, *delays, fault and fault.problem) if text and text not in verdict.why), "")
     step = _recommended_step(group, local_node) if blocking else step_for(fault, group, local_node) if fault else verdict.step
     if step.words.startswith(NO_ACTION):
-        step = Step("To see what it is waiting for", f"quorate explain {group.name}")
+        step = _start_agents_step(group) or Step("To see what it is waiting for", f"quorate explain {group.name}")
     return replace(verdict, why=f"{verdict.why}. Automatic recovery is overdue{obstacle}", step=step)
 
 
@@ -273,12 +273,11 @@ def step_for(finding: Finding, group: GroupStatus, local_node: str) -> Step:
 def _outage_verdict(group: GroupStatus, writes: WritesStatus, headline: str, cause: str, local_node: str) -> Verdict:
     if group.sync_wait is not None and not group.sync_wait.is_indefinite:
         return Verdict(Level.BAD, headline, cause, WAIT_FOR_SYNC_SET)
-    is_definite = not DEFINITE_BLOCKERS.isdisjoint(group.blockers)
-    if writes.is_promoting and not is_definite and Blocker.LOSS not in group.blockers:
+    if writes.is_promoting:
         return Verdict(Level.BAD, headline, f"{group.leader} holds the lease and is being promoted", WAIT_FOR_FAILOVER)
     if group.blocking:
         step = Step(END_PAUSE, f"quorate resume {group.name}") if Blocker.PAUSED in group.blockers else _recommended_step(group, local_node)
-        state = "blocked" if is_definite or writes.is_stuck else "waiting"
+        state = "blocked" if writes.is_stuck or DEFINITE_BLOCKERS.intersection(group.blockers) else "waiting"
         return Verdict(Level.BAD, headline, f"{cause}. Failover is {state}; {group.blocking[0]}", step)
     candidate_text = f"The failover candidate is {group.heirs[0]}" if group.heirs else "A new leader is being elected"
     return Verdict(Level.BAD, headline, f"{cause}. {candidate_text}", WAIT_FOR_FAILOVER)

@@ -70,11 +70,17 @@ def test_the_status_names_the_cause_and_what_to_do(outages: Outages) -> None:
         assert verdict.step.words, name
         if decision.context.view.orders:
             assert decision.context.view.orders[0].order.request.command_line("pg-main") in verdict.step.words, name
+        elif status.writes.is_promoting:
+            assert decision.situation in (Situation.PROMOTING, Situation.REJOINING), name
+            assert f"{status.leader} holds the lease and is being promoted" in verdict.why, name
         elif decision.forecast.blocking and status.sync_wait is None:
             assert verdict.step.command.startswith(("quorate ", "systemctl ")), name
             assert decision.forecast.blocking[0] in verdict.why, name
+        elif status.writes.for_s < status.writes.failover_s:
+            assert verdict.step.words.partition(". Act if")[0] in (WAIT_FOR_FAILOVER.words, WAIT_FOR_SYNC_SET.words), name
         else:
-            assert verdict.step in (WAIT_FOR_FAILOVER, WAIT_FOR_SYNC_SET), name
+            assert "Automatic recovery is overdue" in verdict.why, name
+            assert verdict.step.command.startswith(("quorate ", "systemctl ")), name
 
 
 def test_explain_reports_current_leader_only_for_a_node_that_can_be_the_primary(outages: Outages) -> None:

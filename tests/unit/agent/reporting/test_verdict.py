@@ -92,7 +92,7 @@ def test_every_promise_of_a_recovery_ends_when_the_outage_has_outlasted_a_failov
         (Blocker.NO_HEIR, {"is_promoting": True}, "pg1 holds the lease and is being promoted"),
         (Blocker.NO_HEIR, {}, "Failover is waiting; why not"),
         (Blocker.NO_HEIR, {"is_stuck": True}, "Failover is blocked; why not"),
-        (Blocker.PAUSED, {"is_promoting": True}, "Failover is blocked; why not"),
+        (Blocker.PAUSED, {}, "Failover is blocked; why not"),
     ],
 )
 def test_failover_is_called_blocked_only_with_evidence(blocker, writes, words) -> None:

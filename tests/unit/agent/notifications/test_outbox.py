@@ -66,12 +66,11 @@ async def test_undelivered_messages_survive_a_restart_and_are_sent_as_one(tmp_pa
     async with running_outbox(tmp_path, clock, receiver) as outbox:
         for subject in ("one", "two"):
             outbox.put(message(clock, subject))
-        await eventually_async(lambda: len(receiver.bodies) > 1)
-        assert outbox.problem == f"webhook at 127.0.0.1:{receiver.port}: HTTP 500: ok"
+        assert await eventually_async(lambda: outbox.problem) == f"webhook at 127.0.0.1:{receiver.port}: HTTP 500: ok"
     clock.shift_s = 600
     receiver.status = 200
     async with running_outbox(tmp_path, clock, receiver) as outbox:
-        await eventually_async(lambda: receiver.accepted)
+        await eventually_async(lambda: receiver.accepted and not outbox._queue)
         assert subjects(receiver) == [["one", "two"]]
         assert receiver.accepted[0]["text"].endswith("delayed by 10 min.")
         assert outbox.problem == ""

@@ -73,6 +73,10 @@ class QueueFile:
     waiting: tuple[QueuedMessage, ...] = ()
 
 
+def _pages(messages: Iterable[Message]) -> set[tuple[str, str]]:
+    return {(notice.event, notice.subject) for message in messages for notice in message.all_notices if notice.is_urgent}
+
+
 class Outbox:
     """A channel's queue.
 
@@ -106,8 +110,8 @@ class Outbox:
         self._worker = Worker("quorate-notices")
         self._queue: tuple[QueuedMessage, ...] = ()
         self._sent_times: tuple[Instant, ...] = ()
-        self._outages_sent: dict[str, Instant] = {}
-        """When each outage was last sent, within the rate limit's period."""
+        self._paged: dict[tuple[str, str], Instant] = {}
+        """When an urgent notice of each event and subject was last sent, within the rate limit's period."""
         self._paused_until: dict[str, Instant] = {}
         """Until when each service that keeps incidents is sent nothing but outages."""
         self._retry_delay_s = 0.0
@@ -121,6 +125,7 @@ class Outbox:
         earlier = [
             replace(queued, message=without_superseded(queued.message, message)) if queued.message.wall_s <= message.wall_s else queued
             for queued in self._queue
+            if not self._is_probe(queued)
         ]
         if emptied := frozenset(queued.message.identity for queued in earlier if not queued.message.notices):
             self._on_settled(emptied)
@@ -173,17 +178,27 @@ class Outbox:
         if expired:
             log.warning("notification.dropped", channel=self._channel, messages=len(expired), reason=self.problem)
         if self.problem and self._queue and not remaining:
-            remaining = (QueuedMessage(self._gap_message(now), self._queue[-1].done),)
+            remaining = (QueuedMessage(self._probe(now, has_lost=not all(map(self._is_probe, expired))), self._queue[-1].done),)
         if remaining != self._queue:
             self._set_queue(remaining)
 
-    def _gap_message(self, wall_s: float) -> Message:
-        """Return what a failing channel is sent when nothing else waits. Only a delivery can show that it works again."""
-        sentence = f"{self._node} could not deliver to this channel, so notifications may be missing"
+    def _probe(self, wall_s: float, *, has_lost: bool) -> Message:
+        """Return what a failing channel is sent when nothing else waits. Only a delivery can show that it works again.
+
+        Unless a message was lost, it is a resolution, which pages nobody.
+        """
         subject = f"{self._channel} on {self._node}"
-        step = ("", "To see the current problems", "quorate status")
-        notice = Notice(ConditionKind.CHANNEL.value, subject, Stage.HAPPENED, Level.FAIR, sentence, wall_s, *step)
+        notice = Notice(
+            ConditionKind.CHANNEL.value, subject, Stage.OVER, Level.GOOD, f"{self._node} can deliver to this channel again", wall_s
+        )
+        if has_lost:
+            sentence = f"{self._node} could not deliver to this channel, so notifications may be missing"
+            step = ("", "To see the current problems", "quorate status")
+            notice = Notice(notice.event, subject, Stage.HAPPENED, Level.FAIR, sentence, wall_s, *step)
         return Message(self._clock.nonce(), self._node, wall_s, (notice,))
+
+    def _is_probe(self, queued: QueuedMessage) -> bool:
+        return [(notice.subject, notice.stage) for notice in queued.message.notices] == [(f"{self._channel} on {self._node}", Stage.OVER)]
 
     async def _send(self) -> float:
         """Send each address what it lacks, and return the time to wait before the next attempt."""
@@ -237,7 +252,7 @@ class Outbox:
             self._paused_until[address.digest] = now.after(self._pause_s(address) + INCIDENT_INTERVAL_S * len(result.problems or ()))
         if news := [queued.message for queued in self._queue if queued.done and queued.message.identity not in begun]:
             self._sent_times = (*self._sent_times, now)
-            self._outages_sent |= {notice.problem: now for message in news for notice in message.notices if notice.is_outage}
+            self._paged |= dict.fromkeys(_pages(news), now)
             self._on_settled(frozenset(message.identity for message in news))
         self._metrics.notification_ended(self._channel, is_sent=all(result.is_delivered for result in results.values()))
         return results
@@ -262,16 +277,16 @@ class Outbox:
     def _hold_back(self) -> float:
         """Return how long the rate limit holds back the messages that no address has yet, and mark them if it does.
 
-        It does not hold back the first news of an outage within its period.
+        It does not hold back the first page about a subject within its period, so one that flaps cannot hide another.
         """
         now = self._clock.now()
         self._sent_times = tuple(at for at in self._sent_times if observer_elapsed_s(at, now) < self._limit.within_s)
-        self._outages_sent = {key: at for key, at in self._outages_sent.items() if observer_elapsed_s(at, now) < self._limit.within_s}
+        self._paged = {key: at for key, at in self._paged.items() if observer_elapsed_s(at, now) < self._limit.within_s}
         fresh = [queued for queued in self._queue if not queued.done]
-        notices = [notice for queued in fresh for notice in queued.message.notices]
-        if not fresh or any(notice.is_outage and notice.problem not in self._outages_sent for notice in notices):
+        pages = _pages(queued.message for queued in fresh)
+        if not fresh or pages - self._paged.keys():
             return 0.0
-        delay_s = self._limit.delay_s(self._sent_times, now, is_urgent=any(notice.is_urgent for notice in notices))
+        delay_s = self._limit.delay_s(self._sent_times, now, is_urgent=bool(pages))
         if delay_s > 0 and not all(queued.is_held for queued in fresh):
             self._on_settled(frozenset(queued.message.identity for queued in fresh))
             self._set_queue(tuple(replace(queued, is_held=queued.is_held or not queued.done) for queued in self._queue))

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
 import sqlite3
+import time
 from contextlib import closing
 
 import psycopg
@@ -22,12 +22,16 @@ WATCH_S = 25
 
 
 async def watch_verdicts(addresses):
-    """Return the verdicts that the agents give, once a second."""
+    """Return the verdicts that the agents give within WATCH_S."""
     verdicts = []
-    for _ in range(WATCH_S):
-        await asyncio.sleep(1)
+    end_s = time.monotonic() + WATCH_S
+
+    async def has_watched():
         statuses = [await client.fetch_status(address) for address in addresses]
-        verdicts += [status.groups[0].verdict for status in statuses if status is not None]
+        verdicts.extend(status.groups[0].verdict for status in statuses if status is not None)
+        return time.monotonic() > end_s
+
+    await eventually_async(has_watched)
     return verdicts
 
 

@@ -109,9 +109,26 @@ async def test_repaired_channel_is_seen_to_work_although_its_messages_are_gone(
         await eventually_async(lambda: receiver.bodies[-1]["notices"][0]["subject"] == "ops on pg1")
         receiver.status = 200
         await eventually_async(lambda: not outbox.problem)
-    assert [(notice["event"], notice["sentence"]) for notice in receiver.notices()] == [
-        ("notification.failed", "pg1 could not deliver to this channel, so notifications may be missing")
-    ]
+    missing = ("happened", "pg1 could not deliver to this channel, so notifications may be missing")
+    resolution = ("over", "pg1 can deliver to this channel again")
+    assert [(notice["stage"], notice["sentence"]) for notice in receiver.notices()] == [resolution if is_taken_over else missing]
+
+
+async def test_new_message_replaces_the_one_that_only_tests_the_channel(tmp_path: Path, receiver: Receiver) -> None:
+    """Merged with that one, it would be called delayed."""
+    clock = ShiftedClock()
+    receiver.status = 429
+    taken: set[str] = set()
+    async with running_outbox(tmp_path, clock, receiver, is_taken_over=taken.__contains__) as outbox:
+        outbox.put(message(clock, "one"))
+        await eventually_async(lambda: outbox.problem)
+        taken.add("one")
+        await eventually_async(lambda: receiver.bodies[-1]["notices"][0]["subject"] == "ops on pg1")
+        clock.shift_s = 60
+        outbox.put(message(clock, "two"))
+        receiver.status = 200
+        await eventually_async(lambda: receiver.accepted)
+    assert [body["text"] for body in receiver.accepted] == ["[WARNING] two is ill"]
 
 
 async def test_messages_over_the_rate_limit_are_merged_but_an_outage_is_still_sent(tmp_path: Path, receiver: Receiver) -> None:
@@ -127,17 +144,18 @@ async def test_messages_over_the_rate_limit_are_merged_but_an_outage_is_still_se
         await eventually_async(lambda: len(receiver.accepted) > 3)
         assert subjects(receiver)[-1] == ["main", "four", "five"]
         outbox.put(message(clock, "six"))
-        outbox.put(message(clock, "seven", Level.BAD))
+        outbox.put(message(clock, "main", Level.BAD))
         await eventually_async(lambda: (tmp_path / "notices" / "ops.json").read_text().count('"is_held":true') == 2)
         clock.shift_s = 3601
         outbox.put(message(clock, "eight"))
         await eventually_async(lambda: len(receiver.accepted) > 4)
-        assert subjects(receiver)[-1] == ["seven", "six", "eight"]
+        assert subjects(receiver)[-1] == ["main", "six", "eight"]
 
 
-async def test_first_page_of_an_outage_is_sent_although_the_rate_limit_is_used_up(tmp_path: Path, receiver: Receiver) -> None:
+@pytest.mark.parametrize("event", ["group.no_writes", "check.changed"])
+async def test_first_page_of_a_problem_is_sent_although_the_rate_limit_is_used_up(tmp_path: Path, receiver: Receiver, event: str) -> None:
     clock = ShiftedClock()
-    outage = build_message("outage", "pg1", clock.wall_s(), "", (Notice("group.no_writes", "main", Stage.BEGAN, Level.BAD, "down", 0.0),))
+    outage = build_message("outage", "pg1", clock.wall_s(), "", (Notice(event, "main", Stage.BEGAN, Level.BAD, "down", 0.0),))
     async with running_outbox(tmp_path, clock, receiver, RateLimit(1, 3600.0)) as outbox:
         outbox.put(message(clock, "one", Level.BAD))
         await eventually_async(lambda: receiver.accepted)

@@ -29,7 +29,7 @@ class Incident:
 def incidents_of(message: Message) -> list[Incident]:
     """Return the most urgent problems of the message.
 
-    A problem that escalates opens a second incident, because an update to an open one pages nobody.
+    A problem that escalates opens a second incident, because an update to an open one sends no page.
     """
     by_problem: dict[str, list[Notice]] = {}
     for notice in message.all_notices:

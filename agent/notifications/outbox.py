@@ -185,7 +185,7 @@ class Outbox:
     def _probe(self, wall_s: float, *, has_lost: bool) -> Message:
         """Return what a failing channel is sent when nothing else waits. Only a delivery can show that it works again.
 
-        Unless a message was lost, it is a resolution, which pages nobody.
+        Unless a message was lost, it is a resolution, which opens no incident.
         """
         subject = f"{self._channel} on {self._node}"
         notice = Notice(

@@ -142,10 +142,7 @@ class AppriseTransport:
         return tuple(Address(_address_hash(url), _label(line, url), url) for url, line in recipients.items())
 
     async def send(self, messages: Mapping[Address, Message], wall_s: float) -> tuple[DeliveryResult, ...]:
-        request = [
-            {"address": address.url, **_content(message, wall_s), "incidents": _incidents(message, wall_s)}
-            for address, message in messages.items()
-        ]
+        request = await in_thread(_deliveries, messages, wall_s)  # hundreds of problems for many addresses would hold up the event loop
         try:
             responses = await _run_child(request, await _read(partial(_child_environment, self._proxy)))
         except (ActionError, ConfigurationError) as error:
@@ -170,6 +167,13 @@ async def send_to_all(transport: Transport, message: Message, wall_s: float) -> 
 
 def unusable_file_result(error: ConfigurationError) -> DeliveryResult:
     return DeliveryResult("Apprise", is_delivered=False, sentence="; ".join(error.problems))
+
+
+def _deliveries(messages: Mapping[Address, Message], wall_s: float) -> list[dict[str, object]]:
+    return [
+        {"address": address.url, **_content(message, wall_s), "incidents": _incidents(message, wall_s)}
+        for address, message in messages.items()
+    ]
 
 
 def _content(message: Message, wall_s: float) -> dict[str, object]:

@@ -109,8 +109,11 @@ class GroupOperations:
         """Return the outages in the group's history, or None if that cannot be read soon."""
         with contextlib.suppress(CoordinationError, TimeoutError):
             entries = await asyncio.wait_for(self.history(group), OUTAGES_TIMEOUT_S)
-            outages = recorded_outages((*entries, *self._ongoing_outage(group)))
-            return outages if outages and outages[-1].paused_until_wall_s else recorded_outages(entries)
+            if ongoing := tuple(self._ongoing_outage(group)):
+                outages = recorded_outages((*entries, *ongoing))
+                if outages[-1].paused_until_wall_s:
+                    return outages
+            return recorded_outages(entries)
         return None
 
     def _ongoing_outage(self, group: str) -> Iterator[HistoryEntry]:

@@ -34,7 +34,7 @@ RECORD_TIMEOUT_S = 3.0
 RUNS_PER_TRANSACTION = 50
 """The most runs that are written in one transaction."""
 LATE_WEBHOOK_S = 600.0
-"""For so long after an agent has fetched an alert, a webhook for it starts no second run. The agents fetch one that fires anew, too."""
+"""For so long after an agent has fetched an alert, a webhook for it starts no second run. The agents fetch one that fires again, too."""
 MAX_IGNORED_EVENTS = 10
 """The most events about ignored alerts that are recorded for one webhook."""
 

@@ -206,7 +206,7 @@ class Remediator:
         """Return whether an alert that fires needs another run after the one that has ended.
 
         It does if it has been gone or is old, if that was a dry run and the mode has changed, or if the checks fail again after a recovery.
-        Only the node that ended the run judges the last two, so that nodes with different files do not start and end runs in a loop.
+        Only the node that ended the run tests the last two, so that nodes with different files do not start and end runs in a loop.
         """
         run = runs[run_key].run
         spec = self._specs[run_key[0]]

@@ -35,7 +35,7 @@ def _urgency(finding: Finding) -> tuple[bool, bool, bool, int]:
 
 
 def _derived(group: GroupStatus) -> Iterator[Finding]:
-    if group.blocking and not (group.writes is not None and group.writes.is_promoting):
+    if group.current_blocking:
         yield fault(Source.GROUP, "failover_blocked", group.blocking[0])
     overdue = {finding.subject for finding in group.findings if finding.name == WRONG_ROUTE}
     for member in group.members:

@@ -17,7 +17,7 @@ def describe_loss(lost_bytes: int | None, *, is_possible: bool) -> tuple[str, di
 
 
 def downtime_bound(entry: HistoryEntry) -> str:
-    """Return "up to " for the downtime after a leader that was not heard from. It may have served clients for longer, and says so later."""
+    """Return "up to " for the downtime after a leader that was unreachable. It may have served clients for longer, and says so later."""
     return "up to " if entry.reason is HistoryReason.EXPIRED else ""
 
 

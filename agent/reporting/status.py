@@ -588,6 +588,11 @@ class GroupStatus:
     """Whether the advice is worded for containers, because this node's agent runs in one."""
 
     @property
+    def current_blocking(self) -> tuple[str, ...]:
+        """`blocking`, except during a promotion, when that concerns the failover after this one."""
+        return () if self.writes is not None and self.writes.is_promoting else self.blocking
+
+    @property
     def switchover_loss(self) -> str:
         """Why a planned change of leader to the first candidate is refused because it would lose something, or an empty string."""
         heir = next(iter(self.heirs), "")

@@ -58,7 +58,7 @@ def problems(group: GroupStatus, verdict_text: str) -> Iterator[str]:
     if group.lost_site is not None:  # all other problems are consequences of the lost site
         return
     repeated = _repeated_reasons(group)
-    blocking = () if group.writes is not None and group.writes.is_promoting else group.blocking
+    blocking = group.current_blocking
     for reason in blocking[:1] if Blocker.WENT_BACK in group.blockers else blocking:  # the others rest on outdated data
         if reason not in verdict_text and reason not in repeated:
             yield f"failover is not possible; {reason}"

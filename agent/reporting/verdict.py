@@ -120,7 +120,7 @@ def _with_orders(verdict: Verdict, group: GroupStatus) -> Verdict:
 def _with_deadline(verdict: Verdict, group: GroupStatus, writes: WritesStatus, local_node: str) -> Verdict:
     """Limit a promise that an outage ends by itself to the time that a failover takes, and then give the findings instead.
 
-    The promise names that time, because nobody is paged a second time when it is broken.
+    The promise names that time, because no second page is sent when it is broken.
     """
     if writes.taken is not False or not verdict.step.words.startswith(NO_ACTION):
         return verdict
@@ -128,7 +128,7 @@ def _with_deadline(verdict: Verdict, group: GroupStatus, writes: WritesStatus, l
         return replace(verdict, step=Step("Sentinel decides whether to fail over. For details", f"quorate explain {group.name}"))
     if writes.for_s < writes.failover_s:
         return replace(verdict, step=Step(f"{verdict.step.words}. Act if the outage lasts longer than {format_elapsed(writes.failover_s)}"))
-    blocking = () if writes.is_promoting else group.blocking
+    blocking = group.current_blocking
     fault = next((finding for finding in _faults(group) if finding.source != Source.MEMBER), None)
     delays = (reason.sentence for reason in group.reasons if reason.blocker in DELAYS)
     obstacle = next((f"; {text}" for text in (*blocking, *delays, fault and fault.problem) if text and text not in verdict.why), "")
@@ -323,7 +323,7 @@ def _end_wait_of(member: MemberStatus, group: GroupStatus) -> Step | None:
         return Step(words, f"quorate config check --node {name}")
     if member.state is ServiceState.STARTING and name != group.leader and group.writes is not None and group.writes.taken:
         if not member.is_slow_to_start:
-            return Step(f"No action is needed yet. The server on {name} is starting")
+            return Step(f"{NO_ACTION} yet. The server on {name} is starting")
         return Step(f"Wait while the server's log on {name} shows progress. Otherwise rebuild it", f"quorate reinit {group.name} {name}")
     return None
 

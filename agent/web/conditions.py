@@ -1,7 +1,7 @@
 """Lets a request change something only while its sender still wants that. Every changing route passes through `guarded`.
 
 A request may have a `stamp`, which this agent has issued and which expires by this agent's clock, and `seen`, the state on which its sender
-has decided. One without them is judged by its socket: the kernel knows how long it has waited there, and whether its sender has left.
+has decided. One without them is tested by its socket: the kernel knows how long it has waited there, and whether its sender has left.
 """
 
 from __future__ import annotations

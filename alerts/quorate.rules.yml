@@ -336,8 +336,11 @@ groups:
           summary: "{{ $labels.group }}: the last backup in repository {{ $labels.repo }} is older than two scheduled periods"
           description: "A restore has more and more WAL to replay, or would lose more data. Run `quorate job list` for the cause."
           runbook_url: https://runbooks.example.test/quorate/alerts/README.md#quoratebackuptooold
+      # Late WAL makes the backup check unhealthy. It is only degraded during the first setup, when WAL waits for the stanza.
       - alert: QuorateArchiveLag
-        expr: max by (group) (quorate_backup_archive_lag_seconds) > min by (group) (quorate_backup_rpo_objective_seconds)
+        expr: |
+          max by (group) (quorate_backup_archive_lag_seconds unless ignoring (state) quorate_backup_status{state="degraded"} == 1)
+          > min by (group) (quorate_backup_rpo_objective_seconds)
         for: 30s
         labels: {severity: critical}
         annotations:

@@ -10,6 +10,11 @@ tests:
       - {series: 'quorate_backup_status{group="old", state="healthy", instance="pg1"}', values: "0x20"}
       - {series: 'quorate_backup_archive_lag_seconds{group="late", instance="pg1"}', values: "0+60x20"}
       - {series: 'quorate_backup_rpo_objective_seconds{group="late", instance="pg1"}', values: "300x20"}
+      - {series: 'quorate_backup_status{group="late", state="degraded", instance="pg1"}', values: "0x20"}
+      - {series: 'quorate_backup_status{group="late", state="degraded", instance="pg2"}', values: "1x20"}
+      - {series: 'quorate_backup_archive_lag_seconds{group="first-setup", instance="pg1"}', values: "0+60x20"}
+      - {series: 'quorate_backup_rpo_objective_seconds{group="first-setup", instance="pg1"}', values: "300x20"}
+      - {series: 'quorate_backup_status{group="first-setup", state="degraded", instance="pg1"}', values: "1x20"}
       - {series: 'quorate_backup_archive_lag_seconds{group="relaxed", instance="pg1"}', values: "0+60x20"}
       - {series: 'quorate_backup_rpo_objective_seconds{group="relaxed", instance="pg1"}', values: "3600x20"}
       - {series: 'quorate_backup_archive_broken{group="hole", repo="1", instance="pg1"}', values: "1x20"}

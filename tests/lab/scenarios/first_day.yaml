@@ -51,8 +51,11 @@ steps:
       psql -Xqc "SELECT pg_drop_replication_slot('standby2')" > /dev/null
       test $(psql -XAtc 'SELECT count(*) FROM sessions') = 1000
       until test $(psql -XAtc "SELECT active FROM pg_replication_slots WHERE slot_name = 'archive'") = t; do sleep 0.5; done
+  - {at: 1s, host: [h2, h3], shell: "eventually prints 0 sql \"SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'standby2'\""}
   - {at: 1s, phase: failover, fault: kill_service, host: h1}
-  - {after: takeover, host: h1, shell: "true"}
+  - after: takeover                                    # the archive reconnects, and shows how much WAL it has
+    host: leader
+    shell: eventually prints t sql "SELECT active AND restart_lsn >= '$(sql 'SELECT pg_current_wal_flush_lsn()')' FROM pg_replication_slots WHERE slot_name = 'archive'"
   - {after: whole, phase: switchover, host: h1, shell: "quorate switchover main --reason 'kernel update' --yes"}
   - {after: whole, phase: restart for a setting, host: [h1, h2, h3], shell: "sed -i s/210/250/ $(dirname $CONF)/conf.d/team.conf"}
   - {at: 1s, host: h1, shell: "for member in h1 h2 h3; do quorate restart main $member --reason max_connections --yes; done"}

@@ -55,8 +55,8 @@ test-all: install  ## run all tests and scenarios, or some shards of tests/shard
 	done; \
 	test -z "$$failed" || { echo "test-all: these shards failed:$$failed" >&2; exit 1; }
 
-sim: install  ## run 50,000 simulations (N=50000 SEED=0) and all mutants; a clean result is recorded in tests/bench/figures.md
-	@$(VENV)/python -m tests.simulation.tally $(if $(N),--runs $(N)) $(if $(SEED),--seed $(SEED)) $(ARGS)
+sim: install  ## test the guarantees under simulated faults (N=200 SEED=0 ARGS="--engine redis --mutants")
+	@$(VENV)/python -m tests.simulator $(if $(N),--runs $(N)) $(if $(SEED),--seed $(SEED)) $(ARGS)
 
 lab: install  ## inject failures on three hosts and report medians; needs root (N=5 COORDINATOR=etcd SCENARIOS=tests/lab/scenarios/host_dead.yaml)
 	@$(VENV)/python -m tests.lab repeat $(LAB_OPTIONS) $(or $(N),1) $(or $(SCENARIOS),$(filter-out %/large_database.yaml %/logical_subscriber.yaml,$(wildcard tests/lab/scenarios/*.yaml tests/lab/scenarios/*/*.yaml)))

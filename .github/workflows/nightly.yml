@@ -64,4 +64,4 @@ jobs:
         with:
           python-version: "3.15"
       # Each night gets seeds of its own.
-      - run: make sim N=10000 SEED=${{ github.run_number }}0000
+      - run: make sim N=10000 SEED=${{ github.run_number }}0000 ARGS=--mutants

@@ -66,7 +66,6 @@ SECTIONS: Mapping[str, tuple[Command, ...]] = {
         Command("watchdog", "agent_commands", "Run this node's watchdog in the foreground."),
         Command("sentinel-event", "sentinel_command", "Forward a Redis Sentinel event to this node's agent."),
         Command("replay", "replay_command", "Replay recorded decisions."),
-        Command("simulate", "simulation_commands", "Test for split brain in a fault simulator."),
     ),
 }
 COMMANDS = tuple(command for commands in SECTIONS.values() for command in commands)

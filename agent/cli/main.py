@@ -11,6 +11,7 @@ import importlib
 import io
 import os
 import sys
+from collections.abc import Callable
 from typing import Annotated, Any
 
 import typer
@@ -25,9 +26,14 @@ HELP_OPTIONS = ("-h", "--help")
 
 def run(argv: list[str]) -> int:
     """Run a command line, given without the program name, and return its exit code. Never raises for a user error."""
+    return run_app(lambda: _app(_commands_for(argv)), argv, "quorate")
+
+
+def run_app(build: Callable[[], typer.Typer], argv: list[str], name: str) -> int:
+    """Build an application and run it, and turn its errors into messages and exit codes."""
     _accept_any_text()
     try:
-        code = _app(_commands_for(argv))(argv, prog_name="quorate", standalone_mode=False)
+        code = build()(argv, prog_name=name, standalone_mode=False)
         sys.stdout.flush()
     except (KeyboardInterrupt, typer.Abort):
         return EXIT_INTERRUPTED

@@ -13,8 +13,8 @@ import sys
 import time
 from dataclasses import dataclass
 
-from agent.simulation import run
-from agent.simulation.report import RunTotals
+from tests.simulator import run
+from tests.simulator.report import RunTotals
 
 RUNS = 60
 FIRST_SEED = 1000

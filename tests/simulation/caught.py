@@ -11,11 +11,11 @@ import json
 import sys
 from pathlib import Path
 
-from agent.simulation import run
-from agent.simulation.mutants import catalogue as mutants
-from agent.simulation.mutants import runner
-from agent.simulation.pool import cpu_count
-from agent.simulation.report import MutantResult
+from tests.simulator import run
+from tests.simulator.mutants import catalogue as mutants
+from tests.simulator.mutants import runner
+from tests.simulator.pool import cpu_count
+from tests.simulator.report import MutantResult
 
 CAUGHT_SEEDS_FILE = Path(__file__).with_name("caught.json")
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from agent.simulation import run, shrink, trace
-from agent.simulation.plan import Plan
-from agent.simulation.world import World
 from agent.toolkit import codec
+from tests.simulator import run, shrink, trace
+from tests.simulator.plan import Plan
+from tests.simulator.world import World
 
 PLANS = Path(__file__).with_name("plans")
 TRACE_TAIL_LINES = 40
@@ -24,7 +24,7 @@ def failure_report(plan: Plan, *, tries: int = shrink.MAX_TRIES) -> str | None:
     plan = shrink.shrink(plan, result, tries=tries).plan
     world, result = run.run_traced(plan)
     summary = f"seed {plan.seed} breaks {result.violation} at {result.at_s:.3f} s: {result.sentence}"
-    instructions = f"To reproduce it, save the plan below and run quorate simulate --trace --plan FILE\n{codec.dumps(plan).decode()}"
+    instructions = f"To reproduce it, save the plan below and run python -m tests.simulator --trace --plan FILE\n{codec.dumps(plan).decode()}"
     return f"{summary}\n\n{format_world(world, TRACE_TAIL_LINES)}\n\n{instructions}"
 
 

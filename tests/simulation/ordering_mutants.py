@@ -17,7 +17,7 @@ from agent.group.context import ExecutorContext
 from agent.group.disk.persistent_state import PersistentGroupState
 from agent.group.disk.state_directory import SentVote
 from agent.group.failsafe_voter import FailsafeVoter, voter_state
-from agent.simulation.mutants.patching import patch_everywhere, patch_member
+from tests.simulator.mutants.patching import patch_everywhere, patch_member
 
 
 def promise_marked_after_disk_write() -> AbstractContextManager[None]:

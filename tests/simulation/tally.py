@@ -1,9 +1,9 @@
-"""`make sim`: run many seeds and every mutant before a release, and record the clean runs in tests/bench/figures.md.
+"""Runs many seeds and every mutant before a release, and records the clean runs in tests/bench/figures.md.
 
     python -m tests.simulation.tally [--runs 50000] [--seed 0] [--jobs J]
 
 Seeds run in batches, and each clean batch extends the row of this version. An interrupted run therefore keeps its results, and a run that
-starts at the row's next seed continues the row. The exit code is that of `quorate simulate`.
+starts at the row's next seed continues the row. The exit code is the simulator's.
 """
 
 from __future__ import annotations
@@ -101,7 +101,7 @@ def main() -> int:
 
 def _run_batch(first: int, runs: int, jobs: int | None, *, with_mutants: bool) -> tuple[int, Mapping[str, object] | None]:
     """Run one batch, and return its exit code and its JSON report, or None for the report if the output is not JSON."""
-    command = [sys.executable, "-m", "agent", "simulate", "--output", "json", "--runs", str(runs), "--seed", str(first)]
+    command = [sys.executable, "-m", "tests.simulator", "--output", "json", "--runs", str(runs), "--seed", str(first)]
     command += [*(("--mutants",) if with_mutants else ()), *(("--jobs", str(jobs)) if jobs else ())]
     process = subprocess.run(command, cwd=ROOT, check=False, stdout=subprocess.PIPE, text=True)
     try:
@@ -123,7 +123,7 @@ def _parse_arguments() -> argparse.Namespace:
 
 
 def row_from_report(report: Mapping[str, object], version: str) -> Row:
-    """Convert the output of `quorate simulate --mutants --output json` to a row of the table."""
+    """Convert the simulator's JSON report to a row of the table."""
     healing = report["healing"]
     mutants = report["mutants"]
     assert isinstance(healing, dict)
@@ -147,7 +147,7 @@ def format_summary(report: Mapping[str, object]) -> str:
     lines = [f"seed {item['seed']} after {item['at_s']} s: {item['invariant']}: {item['sentence']}" for item in failed]
     lines += [f"mutant {item['name']} SURVIVED {item['runs']} runs" for item in mutants if not item["caught"]]
     if isinstance(shrunk, dict):
-        lines.append(f"shrunk plan: quorate simulate --trace --plan FILE, with this in FILE:\n{json.dumps(shrunk['plan'])}")
+        lines.append(f"shrunk plan: python -m tests.simulator --trace --plan FILE, with this in FILE:\n{json.dumps(shrunk['plan'])}")
     lines.append(f"{report['runs_per_second']} runs per second, {report['runs_per_core_second']} per second and core")
     return "\n".join(lines)
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from agent.simulation import run
-from agent.simulation.engines import EngineName
 from tests.simulation.failure_report import failure_report
+from tests.simulator import run
+from tests.simulator.engines import EngineName
 
 SMOKE_RUNS = 1
 RUNS = 50

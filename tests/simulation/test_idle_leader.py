@@ -8,10 +8,10 @@ from dataclasses import replace
 import pytest
 
 from agent.group.disk.decision_recorder import Recorder
-from agent.simulation import run
-from agent.simulation.directed.scenario import Scenario, Script, start_script
-from agent.simulation.directed.schedule import default_plan
 from agent.toolkit.clock import SystemClock
+from tests.simulator import run
+from tests.simulator.directed.scenario import Scenario, Script, start_script
+from tests.simulator.directed.schedule import default_plan
 
 IDLE_S = 35.0
 

@@ -11,16 +11,16 @@ from contextlib import AbstractContextManager
 
 import pytest
 
-from agent.simulation.mutants import failsafe as mutants_promises
-from agent.simulation.mutants import lease as mutants_lease
-from agent.simulation.stepped.initial_state import BY_NAME
-from agent.simulation.stepped.interleavings import CONFIGURATIONS, Configuration, ExplorationResult, explore
 from tests.simulation import ordering_mutants
+from tests.simulator.mutants import failsafe as mutants_promises
+from tests.simulator.mutants import lease as mutants_lease
+from tests.simulator.stepped.initial_state import BY_NAME
+from tests.simulator.stepped.interleavings import CONFIGURATIONS, Configuration, ExplorationResult, explore
 
 pytestmark = pytest.mark.extended
 
 MAX_STATES = 12_000
-"""The limit for each configuration in these tests. `quorate simulate --interleavings` can explore more."""
+"""The limit for each configuration in these tests. The simulator's `--interleavings` can explore more."""
 STEPS_PER_MEMBER = 8
 
 MUTANT_CASES = (

@@ -12,15 +12,15 @@ from dataclasses import replace
 
 import pytest
 
-from agent.simulation import run
-from agent.simulation.directed import catalogue as directed
-from agent.simulation.directed.schedule import DirectedSchedule
-from agent.simulation.mutants import catalogue as mutants
-from agent.simulation.mutants import runner
-from agent.simulation.mutants.mutant import Mutant
-from agent.simulation.plan import SessionEnd
 from tests.simulation.caught import CAUGHT_SEEDS_FILE
 from tests.simulation.failure_report import format_world
+from tests.simulator import run
+from tests.simulator.directed import catalogue as directed
+from tests.simulator.directed.schedule import DirectedSchedule
+from tests.simulator.mutants import catalogue as mutants
+from tests.simulator.mutants import runner
+from tests.simulator.mutants.mutant import Mutant
+from tests.simulator.plan import SessionEnd
 
 CAUGHT_SEEDS: dict[str, int] = json.loads(CAUGHT_SEEDS_FILE.read_text(encoding="utf-8"))
 SMOKE_MUTANTS = tuple(mutant for mutant in mutants.MUTANTS if CAUGHT_SEEDS.get(mutant.name) == 0)[1:4]

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from agent.simulation import run
-from agent.simulation.phases import INJECTORS
-from agent.simulation.plan import Plan
 from agent.toolkit import codec
 from tests.simulation.failure_report import PLANS, failure_report
+from tests.simulator import run
+from tests.simulator.phases import INJECTORS
+from tests.simulator.plan import Plan
 
 PLAN_FILES = sorted(PLANS.glob("*.json"))
 

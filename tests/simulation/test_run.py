@@ -11,7 +11,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from agent.simulation import run
+from tests.simulator import run
 
 pytestmark = pytest.mark.extended
 
@@ -20,7 +20,7 @@ SEEDS = (2, 5, 7)
 DIGEST_SCRIPT = """
 import sys
 from tests.simulation.test_run import digest_of
-from agent.simulation import run
+from tests.simulator import run
 with run.quiet():
     for seed in sys.argv[1:]:
         print(digest_of(int(seed)))
@@ -56,7 +56,7 @@ def test_seed_produces_the_same_run_in_any_interpreter() -> None:
 
 
 def test_result_does_not_depend_on_the_number_of_processes() -> None:
-    command = [sys.executable, "-m", "agent", "simulate", "--runs", "4", "--seed", "20", "--output", "json"]
+    command = [sys.executable, "-m", "tests.simulator", "--runs", "4", "--seed", "20", "--output", "json"]
     reports = []
     for jobs in ("1", "3"):
         process = subprocess.run([*command, "--jobs", jobs], check=True, capture_output=True, text=True)

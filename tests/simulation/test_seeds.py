@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import pytest
 
-from agent.simulation import run
 from tests.simulation.failure_report import failure_report
+from tests.simulator import run
 
 RUNS = 200
 SMOKE_RUNS = 2

@@ -14,11 +14,11 @@ from contextlib import closing
 from agent.decision import lease
 from agent.decision.lease import CountedVote, Entry, LeaseRecord
 from agent.decision.transaction import Operation, Transaction, Verb
-from agent.simulation import run
-from agent.simulation.directed import catalogue as directed
-from agent.simulation.mutants import patching
-from agent.simulation.pool import cpu_count, parallel_map
 from tests.simulation.failure_report import TRACE_TAIL_LINES, failure_report, format_world
+from tests.simulator import run
+from tests.simulator.directed import catalogue as directed
+from tests.simulator.mutants import patching
+from tests.simulator.pool import cpu_count, parallel_map
 
 VARIANTS_PER_SCHEDULE = 3
 SEEDS = 400

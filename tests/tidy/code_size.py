@@ -30,10 +30,10 @@ def main() -> None:
         f"code size (median function {MEDIAN_FUNCTION_LINES}, at most {rules.MAX_FUNCTION_LINES}; "
         f"modules at most {rules.MAX_MODULE_LINES}):"
     )
-    simulator = [module for module in code.modules("agent") if module.path.startswith("agent/simulation/")]
-    print(f"  product    {measure([module for module in code.modules(*code.PRODUCT) if module not in simulator])}")
+    simulator = [module for module in code.modules("tests") if module.path.startswith("tests/simulator/")]
+    print(f"  product    {measure(code.modules(*code.PRODUCT))}")
     print(f"  simulator  {measure(simulator)}")
-    print(f"  tests      {measure(code.modules('tests'))}")
+    print(f"  tests      {measure([module for module in code.modules('tests') if module not in simulator])}")
 
 
 if __name__ == "__main__":

@@ -19,7 +19,6 @@ MAY_READ_CLOCKS = (
     "agent/toolkit/clock.py",
     "agent/toolkit/polling.py",
     "agent/watchdog/",
-    "agent/simulation/",
     "actions/redis/hold/holder.py",
 )
 CLOCK_READERS = re.compile(

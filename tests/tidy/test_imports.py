@@ -128,7 +128,9 @@ LAYERS = (
         ("agent.decision", "agent.reporting.group_status", "agent.reporting.status", "agent.reporting.verdict"),
     ),
     Layer("agent.watchdog", STDLIB),
-    Layer("agent.simulation", STDLIB | {"structlog"}, SIMULATED),
+    Layer("tests.simulator", STDLIB | {"structlog"}, SIMULATED),
+    Layer("tests.simulator.command", STDLIB | {"typer"}, ("agent", "tests.simulator")),
+    Layer("tests.simulator.view", STDLIB | {"rich"}, ("agent", "tests.simulator")),
 )
 EDGES = {
     "agent.web": ("agent.daemon",),
@@ -158,7 +160,6 @@ ALLOWED_IMPORTS: Mapping[str, str] = {
     "group": "toolkit watchdog actions decision configuration coordination routing engines",
     "operations": "toolkit decision configuration coordination reporting engines group",
     "node": "toolkit decision configuration coordination reporting engines group",
-    "simulation": "toolkit watchdog actions decision coordination routing engines group",
     "notifications": "toolkit checks actions decision policies configuration coordination monitoring reporting",
     "remediation": "toolkit checks actions decision policies configuration coordination monitoring reporting engines group operations",
     "jobs": (
@@ -249,8 +250,8 @@ INVALID_EXAMPLES = (
     (layer_violations, "agent/watchdog/x.py", "from agent.toolkit.instant import Instant\n"),
     (layer_violations, "agent/watchdog/x.py", "from ..instant import Instant\n"),
     (layer_violations, "agent/watchdog/x.py", "import structlog\n"),
-    (layer_violations, "agent/simulation/x.py", "from agent.daemon.app import run_agent\n"),
-    (layer_violations, "agent/simulation/x.py", "import aiohttp\n"),
+    (layer_violations, "tests/simulator/x.py", "from agent.daemon.app import run_agent\n"),
+    (layer_violations, "tests/simulator/x.py", "import aiohttp\n"),
     (direction_violations, "checks/x.py", "from agent.decision.lease import Position\n"),
     (direction_violations, "actions/x.py", "from checks.base import Status\n"),
     (direction_violations, "agent/coordination/x.py", "from agent.configuration import model\n"),
@@ -272,6 +273,10 @@ RULES = (layer_violations, direction_violations, edge_violations, undeclared_imp
 @pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule.__name__)
 def test_product_follows_the_import_rule(rule: Callable[[Module], Iterator[str]]) -> None:
     code.assert_no_problems(violation for module in code.modules(*code.PRODUCT) for violation in rule(module))
+
+
+def test_simulator_imports_no_part_that_it_replaces():
+    code.assert_no_problems(violation for module in code.modules("tests/simulator") for violation in layer_violations(module))
 
 
 @pytest.mark.parametrize(("rule", "path", "text"), INVALID_EXAMPLES)

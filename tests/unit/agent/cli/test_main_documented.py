@@ -26,11 +26,11 @@ from tests.unit.agent.web.fake_agent import FakeAgent
 ROOT = Path(__file__).parents[4]
 PAGES = ("README.md", "alerts/README.md", "tests/simulation/README.md", *sorted(f"docs/{page.name}" for page in ROOT.glob("docs/*.md")))
 PROMPT_LINE = re.compile(r"^ *\$ (.+)$", re.MULTILINE)
-INLINE_COMMAND = re.compile(r"`(quorate [a-z-]+[^`]*)`|^ {4}(quorate simulate .*)$", re.MULTILINE)
+INLINE_COMMAND = re.compile(r"`(quorate [a-z-]+[^`]*)`")
 COMMAND_GROUPS = {"backup", "job", "config", "coordinator", "notify", "remediation"}
 """Commands that have subcommands."""
 HELP_ONLY_COMMANDS = {
-    *("job", "agent", "watchdog", "demo", "simulate", "restart", "init", "create", "coordinator", "restore", "drill", "rollout", "traffic"),
+    *("job", "agent", "watchdog", "demo", "restart", "init", "create", "coordinator", "restore", "drill", "rollout", "traffic"),
 }
 """Daemons, slow commands and commands that write, as well as any with --site. Only their options are checked; other tests run them."""
 SUBSTITUTIONS: Mapping[str, str] = {
@@ -57,8 +57,7 @@ notifications: {ops: {webhook: {url: "http://127.0.0.1:1/"}}}
 def documented_commands(page: str) -> Iterator[str]:
     """Yield each command on the page, without its comment or output redirection."""
     text = (ROOT / page).read_text(encoding="utf-8")
-    inline = (first or second for first, second in INLINE_COMMAND.findall(text))
-    for command in (*PROMPT_LINE.findall(text), *inline):
+    for command in (*PROMPT_LINE.findall(text), *INLINE_COMMAND.findall(text)):
         yield re.split(r"\s+#\s|\s+>\s|\s&&\s", command)[0].strip()
 
 

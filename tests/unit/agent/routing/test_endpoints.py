@@ -20,9 +20,9 @@ from agent.routing.endpoints import (
     UPDATE_TIMEOUT_S,
     LeaderEndpoints,
 )
-from agent.simulation.loop import VirtualLoop
 from agent.toolkit.instant import NANOSECONDS, Instant
 from tests.guards import GUARD, ignore_step
+from tests.simulator.loop import VirtualLoop
 from tests.unit.agent.group.fake_routing import LEADER
 from tests.unit.agent.group.fake_routing import FakeEndpoint as FakeDnsEndpoint
 

@@ -7,7 +7,7 @@ from unittest.mock import patch
 
 import pytest
 
-from agent.simulation.loop import VirtualLoop
+from tests.simulator.loop import VirtualLoop
 from agent.toolkit.polling import Polling, until_tick_s
 from tests.unit.agent.node_harness import ShiftedClock
 

@@ -12,7 +12,7 @@ import contextlib
 import ssl
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any
 
 from actions.base import ActionError, ActionTimeout
 from actions.endpoint import RateLimited
@@ -27,11 +27,7 @@ from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.security.tls import TlsError
 from agent.toolkit.text import clean
 from agent.toolkit.threads import in_thread
-
-if TYPE_CHECKING:
-    from agent.toolkit.clients.consul import ConsulClient
-
-T = TypeVar("T")
+lazy from agent.toolkit.clients.consul import ConsulClient
 
 UNUSED_INDEX = 1 << 52
 """An index that Consul never reaches, so that a compare-and-set with it fails."""
@@ -111,7 +107,7 @@ class ConsulRoutingClient:
         with contextlib.suppress(CasConflict):
             await self.write(operations)
 
-    async def _send(self, request: Request[T]) -> T:
+    async def _send[T](self, request: Request[T]) -> T:
         module = await import_in_thread("agent.toolkit.clients.consul")
         token = await in_thread(self._read_token)
         tls = await in_thread(self._tls_context)

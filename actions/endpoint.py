@@ -15,7 +15,7 @@ import abc
 from collections.abc import Collection
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Any, ClassVar, Generic, Protocol, TypeVar
+from typing import Any, ClassVar, Protocol
 
 from pydantic import BaseModel
 
@@ -88,10 +88,7 @@ class AccessUnknown(Exception):
     """It cannot be told whether an update would be permitted. The text is a one-line message."""
 
 
-OptionsT = TypeVar("OptionsT", bound=BaseModel)
-
-
-class LeaderEndpoint(abc.ABC, Generic[OptionsT]):
+class LeaderEndpoint[OptionsT: BaseModel](abc.ABC):
     """One route to the leader. `read_state` and `update` raise `ActionError`, without secrets, if the provider is unreachable or refuses.
 
     The constructor may raise ImportError if a required library is not installed.
@@ -142,13 +139,13 @@ class LeaderEndpoint(abc.ABC, Generic[OptionsT]):
         """
         raise AccessUnknown("its type has no test")
 
-    async def withdraw(self, former: Leader) -> None:
+    async def withdraw(self, former: Leader) -> None:  # noqa: B027 - optional
         """Make the route point to no node if it points to `former`, which is this node, because its service is starting as a standby.
 
         It is for a route with compare-and-set that does not close its connections when it moves. No lease is held. Raises ActionError.
         """
 
-    async def close(self) -> None:
+    async def close(self) -> None:  # noqa: B027 - optional
         """Close the connections that are kept between polls."""
 
 
@@ -166,7 +163,7 @@ class PauseRegister(Protocol):
     async def clear(self, proxy: str, *, only_own: bool = False) -> None: ...
 
 
-class PausableEndpoint(LeaderEndpoint[OptionsT]):
+class PausableEndpoint[OptionsT: BaseModel](LeaderEndpoint[OptionsT]):
     """A proxy that can make its clients wait while the primary is replaced. `update` ends a pause that any node has begun."""
 
     register: PauseRegister

@@ -9,7 +9,6 @@ import abc
 import asyncio
 import contextlib
 import re
-from typing import Generic, TypeVar
 
 from actions.base import ActionError, ActionTimeout, Guard
 from actions.instance import Instance
@@ -19,10 +18,8 @@ from agent.toolkit.threads import in_thread
 from agent.watchdog.process import KILL_INTERVAL_S, is_killed_but_blocked, kill_tree
 from agent.watchdog.process_access import NoProcessAccess, require_access
 
-ResultT = TypeVar("ResultT")
 
-
-class InstanceAction(abc.ABC, Generic[ResultT]):
+class InstanceAction[ResultT](abc.ABC):
     """One change to one instance, with its result. Subclasses implement `_apply`; this class handles the deadline and errors."""
 
     instance: Instance

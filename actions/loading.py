@@ -29,9 +29,7 @@ class Package(StrEnum):
 def known_kinds(package: Package) -> Mapping[str, str]:
     """Return the module name of each kind in a package, sorted by kind. No module is imported."""
     files = sorted((Path(__file__).parent / package).glob("*.py"))
-    modules = {
-        kind: f"actions.{package}.{path.stem}" for path in files for kind in _KIND_DECLARATION.findall(path.read_text(encoding="utf-8"))
-    }
+    modules = {kind: f"actions.{package}.{path.stem}" for path in files for kind in _KIND_DECLARATION.findall(path.read_text())}
     return dict(sorted(modules.items()))
 
 

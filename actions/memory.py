@@ -27,7 +27,7 @@ def available_bytes(proc: Path = Path("/proc"), cgroups: Path = Path("/sys/fs/cg
     with contextlib.suppress(OSError, KeyError, ValueError):
         yield _read_counters(proc / "meminfo")["MemAvailable:"] * 1024
     with contextlib.suppress(OSError):
-        own_cgroup = Path((proc / "self/cgroup").read_text(encoding="utf-8").partition("0::/")[2].strip())
+        own_cgroup = Path((proc / "self/cgroup").read_text().partition("0::/")[2].strip())
         for group in (cgroups / path for path in (own_cgroup, *own_cgroup.parents)):
             with contextlib.suppress(OSError, KeyError, ValueError):
                 limit, used = (int((group / name).read_bytes()) for name in ("memory.max", "memory.current"))

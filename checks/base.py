@@ -13,7 +13,7 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from enum import StrEnum
-from typing import Any, ClassVar, Generic, TypeVar
+from typing import Any, ClassVar
 
 from pydantic import BaseModel, ConfigDict
 
@@ -78,14 +78,13 @@ class Unit(StrEnum):
     """A Unix time."""
 
 
-FactsT = TypeVar("FactsT", bound=Facts)
 IDENTIFIER = re.compile(r"[a-z][a-z0-9_]{0,59}")
 """The form of a cause, and of the name and the labels of a measurement."""
 _RESERVED_LABELS = frozenset({"check", "job", "instance", "le", "quantile"})
 
 
 @dataclass(frozen=True)
-class Measurement(Generic[FactsT]):
+class Measurement[FactsT: Facts]:
     """A number that a check type exports, as the metric `quorate_TYPE_NAME_UNIT`, in the status document and in the web UI.
 
     `read` takes it from the facts of a run, and returns None if it is unknown. With `labels` it returns a mapping from the label's value,
@@ -133,10 +132,7 @@ class CheckOptions(BaseModel):
     model_config = ConfigDict(extra="forbid", frozen=True, defer_build=True)
 
 
-OptionsT = TypeVar("OptionsT", bound=CheckOptions)
-
-
-class Check(abc.ABC, Generic[OptionsT]):
+class Check[OptionsT: CheckOptions](abc.ABC):
     """A configured check. Each check type is a subclass."""
 
     kind: ClassVar[str]
@@ -165,7 +161,7 @@ class Check(abc.ABC, Generic[OptionsT]):
     async def probe(self, timeout_s: float, log: RunLog) -> Result:
         """Probe once, and return within about `timeout_s` whatever the target does. A timeout is UNHEALTHY, not an error."""
 
-    async def close(self) -> None:
+    async def close(self) -> None:  # noqa: B027 - optional
         """Free connections kept between probes."""
 
 

@@ -11,7 +11,7 @@ import posixpath
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import ClassVar, TypeVar
+from typing import ClassVar
 from urllib.parse import quote
 
 from pydantic import Field, SecretStr, TypeAdapter, model_validator
@@ -34,7 +34,6 @@ SLOW_RAFT_MULTIPLIER = 5
 """Consul's default, which suits small machines but makes an election take seconds. Production systems use 1."""
 _HEARTBEAT_S = 1.0
 """Raft's heartbeat timeout at multiplier 1."""
-T = TypeVar("T")
 
 
 class ConsulOptions(TlsCheckOptions, DefaultLevelOptions):
@@ -254,7 +253,7 @@ async def _raft_multiplier(session: HttpSession) -> float | None:
         return None
 
 
-def _parse(adapter: TypeAdapter[T], response: HttpResponse, name: str, also_accepted: int = 200) -> T:
+def _parse[T](adapter: TypeAdapter[T], response: HttpResponse, name: str, also_accepted: int = 200) -> T:
     _require_status(response, name, also_accepted)
     return parse_json(adapter, response, name)
 

@@ -28,7 +28,7 @@ from agent.toolkit.clients.docker_client import (
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.option_types import Duration
 from agent.toolkit.text import as_suffix, clean
-from checks.base import CheckOptions, Facts, FactsT, Level, Measurement, Result, Status, Unit
+from checks.base import CheckOptions, Facts, Level, Measurement, Result, Status, Unit
 from checks.crash_loop import RestartWatch, RestartWatchOptions, TaskWatch
 from checks.findings import Cause, Finding, alert_only, conclude, degraded, healthy, joined, unhealthy, unknown
 from checks.network import Progress, Reason, TargetCheck
@@ -100,7 +100,7 @@ class ServiceFacts(Facts):
     expected: int
 
 
-def _of(kind: type[FactsT], read: Callable[[FactsT], float]) -> Callable[[Facts], float | None]:
+def _of[FactsT: Facts](kind: type[FactsT], read: Callable[[FactsT], float]) -> Callable[[Facts], float | None]:
     return lambda facts: read(facts) if isinstance(facts, kind) else None
 
 

@@ -176,7 +176,7 @@ async def _metrics(session: HttpSession) -> ServerMetrics:
     response = await session.get_lines("/metrics", *(prefix.encode() for prefix in METRIC_PREFIXES))
     try:
         return parse_metrics(response.text)
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         raise ProbeFailed(
             Reason.FAILED, f"{session.name} did not return etcd's metrics (HTTP {response.status}); use a client URL"
         ) from None

@@ -18,7 +18,7 @@ import h2.events
 import h2.exceptions
 from pydantic import Field
 
-from agent.toolkit.connections import abort, first_reachable
+from agent.toolkit.connections import first_reachable
 from agent.toolkit.text import as_suffix, clean
 from agent.toolkit.threads import in_thread
 from checks.base import CheckOptions, Facts, Level, Measurement, Result, Unit
@@ -109,7 +109,7 @@ orders:
         except h2.exceptions.H2Error:
             raise ProbeFailed(Reason.GARBAGE, f"{address} did not send a valid HTTP/2 response; check the port and `tls`") from None
         finally:
-            abort(writer.transport)
+            writer.transport.abort()
         return evaluate(self.options, response).result(facts)
 
     async def _connect(self, progress: Progress) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:

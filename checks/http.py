@@ -25,7 +25,6 @@ from yarl import URL
 
 from agent.toolkit.clients.http_response import HttpResponse
 from agent.toolkit.clients.http_session import fetch, open_session
-from agent.toolkit.connections import abort
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.option_types import Duration
 from agent.toolkit.security.headers_file import HEADER_NAME, read_headers_file
@@ -223,7 +222,7 @@ web:
             raise explain_client_error(error, name) from None
         finally:
             if self._transport is not None:
-                abort(self._transport)  # closing a TLS connection would wait for the server
+                self._transport.abort()  # closing a TLS connection would wait for the server
                 self._transport = None
 
     async def _resolve(self, host: str) -> list[str]:
@@ -320,7 +319,7 @@ def _merged(*sources: Mapping[str, str]) -> dict[str, str]:
 def _content_type(body: str) -> str:
     try:
         json.loads(body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return "text/plain; charset=utf-8"
     return "application/json"
 

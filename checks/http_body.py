@@ -13,6 +13,7 @@ from typing import Annotated, Any
 
 from pydantic import AfterValidator, Field, JsonValue
 from pydantic_core import SchemaError, SchemaValidator, core_schema
+lazy import jmespath
 
 from agent.toolkit.text import clean
 from checks.base import CheckOptions
@@ -40,12 +41,10 @@ def _matcher(pattern: str) -> SchemaValidator:
 
 
 def _validate_expressions(conditions: Mapping[str, JsonValue]) -> Mapping[str, JsonValue]:
-    import jmespath  # noqa: PLC0415 - only a check with `expect_json` needs it
-
     for expression in conditions:
         try:
             jmespath.compile(expression)
-        except (jmespath.exceptions.JMESPathError, RecursionError):
+        except jmespath.exceptions.JMESPathError, RecursionError:
             raise ValueError(
                 f"expected a JMESPath expression instead of {clean(expression)}. Examples: db.status, items[0].name, "
                 'length(items) > `0`, and "a-name".status for a name with special characters'
@@ -115,7 +114,7 @@ def _decode(content: bytes, content_type: str) -> str:
     try:
         if declared:
             return content.decode(declared, "replace").encode("utf-8", "replace").decode()
-    except (LookupError, ValueError):
+    except LookupError, ValueError:
         pass
     try:
         return codecs.getincrementaldecoder("utf-8")().decode(content)  # the limit may have cut the last character
@@ -124,11 +123,9 @@ def _decode(content: bytes, content_type: str) -> str:
 
 
 def _json_findings(conditions: Mapping[str, JsonValue], text: str, *, is_cut_off: bool) -> Iterator[Finding]:
-    import jmespath  # noqa: PLC0415 - only a check with `expect_json` needs it
-
     try:
         document = json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         if is_cut_off:
             yield unknown(Cause.PROBE_FAILED, "the body is larger than the 1 MiB that expect_json can examine")
         else:
@@ -141,7 +138,7 @@ def _json_findings(conditions: Mapping[str, JsonValue], text: str, *, is_cut_off
             continue
         try:
             actual = jmespath.search(expression, document)
-        except (jmespath.exceptions.JMESPathTypeError, TypeError, RecursionError):
+        except jmespath.exceptions.JMESPathTypeError, TypeError, RecursionError:
             yield unhealthy(Cause.UNEXPECTED_CONTENT, f"{clean(expression)} refers to a value that is missing or has another type")
         except jmespath.exceptions.JMESPathError as error:
             yield unknown(Cause.CONFIGURATION_ERROR, f"{clean(expression)} is invalid: {clean(str(error))}")

@@ -12,7 +12,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from email.utils import parsedate_to_datetime
 from functools import partial
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 import aiohttp
 from pydantic import AfterValidator, BeforeValidator, TypeAdapter, ValidationError
@@ -30,7 +30,6 @@ PAGE_LIMIT_BYTES = 64 << 20
 _LINE_LIMIT_BYTES = 64 << 10
 CONNECTING = "connecting"
 _STATUS = re.compile(r"[1-5](xx|[0-9]{2})")
-T = TypeVar("T")
 
 
 def _validate_url(value: str) -> str:
@@ -155,7 +154,7 @@ def note_status(progress: Progress, status: int) -> None:
     progress.enter(f"status {status}, reading the body")
 
 
-def parse_json(adapter: TypeAdapter[T], response: HttpResponse, name: str) -> T:
+def parse_json[T](adapter: TypeAdapter[T], response: HttpResponse, name: str) -> T:
     """Return the body as a typed value. Raises ProbeFailed(GARBAGE) if it does not match."""
     try:
         return validate_json(adapter, response.body)
@@ -168,7 +167,7 @@ def server_time_of(response: HttpResponse, name: str) -> float:
     """Return the time of the response by the server's own clock, as a Unix time."""
     try:
         return parsedate_to_datetime(response.headers["Date"]).timestamp()
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         raise ProbeFailed(Reason.GARBAGE, f"{name} sent no valid Date header") from None
 
 

@@ -15,6 +15,7 @@ from importlib.metadata import EntryPoint, entry_points
 from pathlib import Path
 
 from checks.base import AnyCheck, Check
+lazy from agent.toolkit.extras import install_command
 
 ENTRY_POINTS = "quorate.checks"
 _EXTRAS = {"dns": ("dnspython", "dns"), "h2": ("h2", "grpc")}
@@ -53,7 +54,7 @@ def _builtin_kinds() -> Mapping[str, str]:
     files = {path: f"checks.{path.stem}" for path in directory.glob("*.py")} | {
         path: f"checks.{path.parent.name}.check" for path in directory.glob("*/check.py")
     }
-    return {kind: module for path, module in files.items() for kind in _KIND_DECLARATION.findall(path.read_text(encoding="utf-8"))}
+    return {kind: module for path, module in files.items() for kind in _KIND_DECLARATION.findall(path.read_text())}
 
 
 def load_kind(kind: str) -> type[AnyCheck]:
@@ -92,8 +93,6 @@ def _unavailable(kind: str, error: ImportError) -> KindUnavailable:
     module = (error.name or "").partition(".")[0]
     missing = f"the Python package {module} is not installed" if module else str(error).partition("\n")[0]
     if module in _EXTRAS:
-        from agent.toolkit.extras import install_command  # noqa: PLC0415 - the plugin API loads nothing of the agent
-
         package, extra = _EXTRAS[module]
         missing = f"the Python package {package} is not installed. Run: {install_command(extra)}"
     return KindUnavailable(f"checks of type {kind!r} cannot be used: {missing}")

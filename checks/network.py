@@ -17,19 +17,18 @@ from abc import abstractmethod
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 from pydantic import AfterValidator
 
 from agent.toolkit import resolver
 from agent.toolkit.hosts import is_host
 from agent.toolkit.text import clean
-from checks.base import Check, Level, OptionsT, Result, RunLog, Status
+from checks.base import Check, CheckOptions, Level, Result, RunLog, Status
 from checks.findings import Cause, Finding, alert_only, unhealthy, unknown
 
 POSTGRES_SSL_REQUEST = struct.pack("!ii", 8, 80877103)
 """The SSLRequest message, which a Postgres client sends first."""
-T = TypeVar("T")
 
 
 class Reason(StrEnum):
@@ -213,7 +212,7 @@ async def run_probe(target: str, timeout_s: float, progress: Progress, probe: Aw
     return replace(result, latency_s=latency_s, log=tuple(progress.log.lines), trigger_status=progress.trigger_status)
 
 
-async def attempt(target: str, timeout_s: float, progress: Progress, probe: Awaitable[T], *, spent_s: float = 0.0) -> T | Failure:
+async def attempt[T](target: str, timeout_s: float, progress: Progress, probe: Awaitable[T], *, spent_s: float = 0.0) -> T | Failure:
     """Await `probe`, which may be one of several, and return its value or its failure. Only cancellation is raised.
 
     `spent_s` is the part of the timeout that earlier probes have used.
@@ -232,7 +231,7 @@ async def attempt(target: str, timeout_s: float, progress: Progress, probe: Awai
         return Failure(Reason.LOCAL, f"the check of {target} failed with an internal error ({type(error).__name__})", Cause.INTERNAL_ERROR)
 
 
-async def unless_untestable(part: Awaitable[T]) -> T | Finding:
+async def unless_untestable[T](part: Awaitable[T]) -> T | Finding:
     """Await one part of a probe. If it cannot be tested, as for lack of a privilege, return that finding so that the others still run."""
     try:
         return await part
@@ -242,7 +241,7 @@ async def unless_untestable(part: Awaitable[T]) -> T | Finding:
         return error.failure.finding
 
 
-class TargetCheck(Check[OptionsT]):
+class TargetCheck[OptionsT: CheckOptions](Check[OptionsT]):
     """A check that repeatedly probes one target, named `target` in messages. Subclasses implement `_probe_target`."""
 
     def __init__(self, level: Level, options: OptionsT, target: str) -> None:
@@ -296,7 +295,7 @@ def join_some(items: Iterable[str], separator: str = ", ", limit: int = 5) -> st
     return separator.join(cleaned[:limit]) + (f"{separator}and {more} more" if more > 0 else "")
 
 
-def validated_by(parse: Callable[[T], object]) -> AfterValidator:
+def validated_by[T](parse: Callable[[T], object]) -> AfterValidator:
     """Return a validator that checks an option with `parse`, which raises ValueError, and keeps the value as it was written."""
 
     def keep(value: T) -> T:

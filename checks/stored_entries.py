@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Generic, TypeVar
-
 from pydantic import TypeAdapter
 
 from agent.toolkit.files import StorageError
@@ -14,10 +12,8 @@ from checks.state_file import StateFile
 DISK_TIMEOUT_S = 0.5
 _DISK = Worker("files of checks")
 
-T = TypeVar("T")
 
-
-class StoredEntries(Generic[T]):
+class StoredEntries[T]:
     """Entries by name. The file has them under `target`, so that a check with another target starts empty. Errors go to the run's log."""
 
     def __init__(self, file: StateFile | None, target: str, file_format: TypeAdapter[dict[str, dict[str, T]]], description: str) -> None:
@@ -36,7 +32,7 @@ class StoredEntries(Generic[T]):
         try:
             content = await _DISK.run(lambda _: file.read(), _disk_timeout_s(progress))
             self._stored = self._format.validate_json(content).get(self._target, {})
-        except (FileNotFoundError, ValueError):
+        except FileNotFoundError, ValueError:
             self._stored = {}
         except (OSError, JobTimeout) as error:
             progress.log.add(f"cannot read the {self._description} from {file.path}: {error}")

@@ -12,7 +12,6 @@ from dataclasses import dataclass, replace
 from time import time
 from typing import Any, ClassVar, Literal, NamedTuple
 
-from agent.toolkit.connections import abort
 from agent.toolkit.option_types import Duration
 from agent.toolkit.text import clean
 from agent.toolkit.threads import in_thread
@@ -130,7 +129,7 @@ certificate:
             chain = list(certificate_chain(writer.get_extra_info("ssl_object"), is_verified=self.options.verify))
             return chain if self.options.verify else chain[:1]  # clients may not need the others
         finally:
-            abort(writer.transport)
+            writer.transport.abort()
 
 
 def evaluate(options: TlsOptions, name: str, remaining_s: float, ca: str = "") -> Finding:

@@ -1,7 +1,5 @@
 """Fixtures that all test tiers share. The servers themselves are in tests/servers."""
 
-from __future__ import annotations
-
 import gc
 import os
 import re

@@ -4,8 +4,6 @@ A default test that needs a feature that CI's container lacks is also marked `sm
 tests/install/needs.py.
 """
 
-from __future__ import annotations
-
 import functools
 import os
 import socket

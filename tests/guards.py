@@ -1,7 +1,5 @@
 """A Guard for tests that are not about guards. It permits everything and ignores the steps."""
 
-from __future__ import annotations
-
 from actions.base import Guard
 
 

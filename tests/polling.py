@@ -1,15 +1,11 @@
 """Polling helpers, which are the only way in which a test may wait. A fixed sleep would make it flaky."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import os
 import time
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar, overload
-
-T = TypeVar("T")
+from typing import Any, overload
 
 POLL_S = 0.02
 MAX_PAUSE_S = 0.25
@@ -23,7 +19,7 @@ def limit_s(target_s: float) -> float:
     return target_s if os.environ.get("QUORATE_TIMED") else WAIT_LIMIT_S
 
 
-def eventually(condition: Callable[[], T], within_s: float = WAIT_LIMIT_S, what: str = "", *, min_pause_s: float = POLL_S) -> T:
+def eventually[T](condition: Callable[[], T], within_s: float = WAIT_LIMIT_S, what: str = "", *, min_pause_s: float = POLL_S) -> T:
     """Poll `condition` and return its first true result. Exceptions from `condition` propagate.
 
     Raise AssertionError with `what` and the last result after `within_s`, which is raised to at least WAIT_LIMIT_S.
@@ -38,9 +34,9 @@ def eventually(condition: Callable[[], T], within_s: float = WAIT_LIMIT_S, what:
 
 
 @overload
-async def eventually_async(condition: Callable[[], Coroutine[Any, Any, T]], within_s: float = WAIT_LIMIT_S, what: str = "") -> T: ...
+async def eventually_async[T](condition: Callable[[], Coroutine[Any, Any, T]], within_s: float = WAIT_LIMIT_S, what: str = "") -> T: ...
 @overload
-async def eventually_async(condition: Callable[[], T], within_s: float = WAIT_LIMIT_S, what: str = "") -> T: ...
+async def eventually_async[T](condition: Callable[[], T], within_s: float = WAIT_LIMIT_S, what: str = "") -> T: ...
 async def eventually_async(condition: Callable[[], object], within_s: float = WAIT_LIMIT_S, what: str = "") -> object:
     """Like `eventually`, without blocking the event loop. `condition` may be async, and one call may take at most `within_s`."""
     within_s = max(within_s, WAIT_LIMIT_S)

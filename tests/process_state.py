@@ -1,7 +1,5 @@
 """The state of a process, as the kernel reports it."""
 
-from __future__ import annotations
-
 from agent.toolkit.system.processes import stat_fields
 
 
@@ -9,7 +7,7 @@ def process_state(pid: int | str) -> str:
     """Return the state's letter, such as "T" for stopped, or an empty string if the process or thread is gone."""
     try:
         return stat_fields(pid)[0].decode()
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return ""
 
 

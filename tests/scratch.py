@@ -1,7 +1,5 @@
 """Where tests keep their files. On a disk, a test that copies data mostly waits, and delays the fsyncs of all other tests."""
 
-from __future__ import annotations
-
 import os
 import shutil
 

@@ -4,8 +4,6 @@ A test belongs to the first shard with a glob that matches its ID below tests/. 
 The shards alternate between the oldest and the newest servers that docs/install.md names. Standard library only.
 """
 
-from __future__ import annotations
-
 import sys
 from fnmatch import fnmatchcase
 from typing import NamedTuple

@@ -8,11 +8,13 @@ from __future__ import annotations
 
 from typing import ClassVar
 
-from actions.endpoint import FLOATING_IP_PREFIX, LeaderEndpoint, OptionsT
+from pydantic import BaseModel
+
+from actions.endpoint import FLOATING_IP_PREFIX, LeaderEndpoint
 from actions.vip.interfaces import Address
 
 
-class FloatingIp(LeaderEndpoint[OptionsT]):
+class FloatingIp[OptionsT: BaseModel](LeaderEndpoint[OptionsT]):
     """The assignment of one address. No provider has a compare-and-set, so a former leader's late request is corrected afterwards."""
 
     watches_for_late_updates: ClassVar[bool] = True

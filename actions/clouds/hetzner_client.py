@@ -6,7 +6,7 @@ has no setting for that, but `Client.request` passes its arguments on to request
 
 from __future__ import annotations
 
-from typing import Any, TypeVar
+from typing import Any
 
 from hcloud import Client, HCloudException
 from pydantic import TypeAdapter
@@ -25,8 +25,6 @@ RATE_LIMIT_DELAY_S = 5.0
 """A project regains one request each second. The response says only when it will have regained all 3,600."""
 TOKEN_VARIABLE = "HCLOUD_TOKEN"  # noqa: S105 - its name
 
-T = TypeVar("T")
-
 
 class NotFound(ActionError):
     """The token's project has no such resource."""
@@ -38,11 +36,11 @@ class HetznerClient:
     def __init__(self, options: HetznerOptions) -> None:
         self._options = options
 
-    async def request(self, method: str, path: str, key: str, model: type[T], body: object = None) -> T:
+    async def request[T](self, method: str, path: str, key: str, model: type[T], body: object = None) -> T:
         """Send one request, and return the value of `key` in the response. Raises ActionError, NotFound and RateLimited."""
         return await in_thread(self._request, method, path, key, model, body)
 
-    def _request(self, method: str, path: str, key: str, model: type[T], body: object) -> T:
+    def _request[T](self, method: str, path: str, key: str, model: type[T], body: object) -> T:
         token = read_credential("token_file", self._options.token_file, TOKEN_VARIABLE)
         if not token:
             raise ActionError(f"there is no token for Hetzner; set token_file or {TOKEN_VARIABLE}")
@@ -54,7 +52,7 @@ class HetznerClient:
             return TypeAdapter(model).validate_python(response[key])
         except OSError as error:  # the base of the errors of requests, whose text may contain the token
             raise ActionError(f"the request to Hetzner failed ({type(error).__name__})") from None
-        except (HCloudException, KeyError, TypeError, ValueError):
+        except HCloudException, KeyError, TypeError, ValueError:
             raise ActionError(f"{self._options.url} did not respond like the API of Hetzner Cloud") from None
 
 
@@ -82,6 +80,6 @@ def _raise_for_error(response: Any, **_: object) -> None:
     try:
         error = response.json()["error"]
         reason = as_suffix(f"{error['message']} ({error['code']})")
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         raise ActionError(sentence) from None
     raise (NotFound if error["code"] == "not_found" else ActionError)(f"{sentence}{reason}")

@@ -160,7 +160,7 @@ class Cloudflare(DnsEndpoint[CloudflareOptions]):
             raise
         except ActionError as error:
             raise ActionError(f"the zone's details could not be read ({error}); set `name_servers`") from None
-        except (AttributeError, KeyError, TypeError, ValueError):
+        except AttributeError, KeyError, TypeError, ValueError:
             raise ActionError("Cloudflare sent invalid details of the zone; set `name_servers`") from None
 
     def state_at_name_servers(self, written: EndpointState, answers: tuple[Answer, ...], stored: DesiredSets) -> EndpointState:
@@ -192,7 +192,7 @@ class Cloudflare(DnsEndpoint[CloudflareOptions]):
             name = normalise_name((await self._api.request_json("GET", f"/zones/{self._options.zone_id}"))["result"]["name"])
         except RateLimited:
             raise
-        except (ActionError, AttributeError, KeyError, TypeError):
+        except ActionError, AttributeError, KeyError, TypeError:
             return
         if not all(f".{each}".endswith(f".{name}") for each in self._options.full_names):
             raise ActionError(f"zone_id is that of {clean(name)}; set it to the ID of {self._options.zone}")

@@ -8,19 +8,19 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import urlencode
+
+lazy import aiohttp
 
 from actions.base import ActionError
 from actions.endpoint import RateLimited
 from agent.toolkit.clients.http_response import SUCCESS_STATUSES
 from agent.toolkit.text import as_suffix
 from agent.toolkit.threads import in_thread
-
-if TYPE_CHECKING:
-    import aiohttp
-
-    from agent.toolkit.security.tls import Tls
+lazy from actions.http_exchange import Request, exchange_in_session
+lazy from agent.toolkit.clients.http_session import open_session
+lazy from agent.toolkit.security.tls import Tls
 
 REQUEST_TIMEOUT_S = 10.0
 """An upper limit. The callers that poll or update a record have shorter deadlines."""
@@ -53,9 +53,6 @@ class HttpApi:
 
         Raises ActionError if there is no response or access is denied, and RateLimited on HTTP 429.
         """
-        from actions.http_exchange import Request, exchange_in_session  # noqa: PLC0415 - validating a configuration must not import aiohttp
-        from agent.toolkit.clients.http_session import open_session  # noqa: PLC0415 - likewise
-
         headers = {**await in_thread(self._headers), **({} if body is None else {"Content-Type": "application/json"})}
         target = f"{path}{'?' if query else ''}{urlencode(query or {})}"
         text = "" if body is None else json.dumps(body)

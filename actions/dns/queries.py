@@ -87,11 +87,11 @@ async def exchange(server: tuple[str, int], message: dns.message.Message, timeou
         address, *_ = await addresses_of(host)
         async with asyncio.timeout(timeout_s):  # dnspython's own timeout follows the wall clock
             return await dns.asyncquery.tcp(message, address, port=port)
-    except (TimeoutError, dns.exception.Timeout):
+    except TimeoutError, dns.exception.Timeout:
         raise ActionError(f"{host} did not respond within {timeout_s:g} s") from None
     except dns.tsig.PeerBadTime:
         raise KeyRejected(f"{host} rejected the signature: its clock differs from this node's by more than 5 minutes") from None
-    except (dns.tsig.PeerError, dns.tsig.BadSignature, dns.message.UnknownTSIGKey):
+    except dns.tsig.PeerError, dns.tsig.BadSignature, dns.message.UnknownTSIGKey:
         raise KeyRejected(f"{host} rejected the key in tsig_file") from None
     except EOFError:
         raise ActionError(f"{host} closed the connection without a response") from None

@@ -15,6 +15,7 @@ from actions.dns.records import Change, DesiredSets, Listing, RecordKey
 from actions.dns.rfc2136_options import Rfc2136Options
 from actions.dns.zone import DnsEndpoint
 from actions.endpoint import EndpointState, Leader
+lazy from actions.dns.rfc2136_servers import ZoneServers
 
 
 class Rfc2136(DnsEndpoint[Rfc2136Options]):
@@ -37,8 +38,6 @@ class Rfc2136(DnsEndpoint[Rfc2136Options]):
 """
 
     def __init__(self, options: Rfc2136Options) -> None:
-        from actions.dns.rfc2136_servers import ZoneServers  # noqa: PLC0415 - validating a configuration must not import dnspython
-
         self._servers = ZoneServers(options)
         super().__init__(options, options.secondaries, self._servers.read_from)
 

@@ -115,7 +115,7 @@ class ZoneServers:
             raise ActionError(
                 f"tsig_file {path} uses the unsupported algorithm {algorithm}; use hmac-sha256 or another untruncated HMAC"
             ) from None
-        except (ValueError, dns.exception.DNSException):
+        except ValueError, dns.exception.DNSException:
             raise ActionError(f"the secret in tsig_file {path} is not valid base64") from None
         return key
 

@@ -30,6 +30,7 @@ from actions.dns.records import (
 from actions.dns.route53_options import Route53Options
 from actions.dns.zone import ChangeRejected, DnsEndpoint
 from actions.endpoint import EndpointState, Leader
+lazy from actions.dns.route53_client import Route53Client
 
 PRIVATE_ZONE_SERVER = "ns-0.awsdns-00.com"
 """The NS records of every private hosted zone have this name, although that server does not serve the zone."""
@@ -62,8 +63,6 @@ class Route53(DnsEndpoint[Route53Options]):
     compares_all_records: ClassVar[bool] = True
 
     def __init__(self, options: Route53Options) -> None:
-        from actions.dns.route53_client import Route53Client  # noqa: PLC0415 - validating a configuration must not import boto3
-
         super().__init__(options, options.name_servers)
         self._client = Route53Client(options)
         self._pending_change_id = ""

@@ -13,7 +13,9 @@ import asyncio
 import re
 from collections.abc import Sequence
 from ipaddress import ip_address
-from typing import ClassVar, TypeVar
+from typing import ClassVar
+
+from pydantic import BaseModel
 
 from actions.base import ActionError, Guard
 from actions.dns.name_servers import Answer, NameServer, NameServers, Reader, parse_name_servers, served_state
@@ -29,11 +31,9 @@ from actions.dns.records import (
     RecordType,
     first_difference,
 )
-from actions.endpoint import EndpointState, Leader, LeaderEndpoint, OptionsT, RateLimited, Superseded
+from actions.endpoint import EndpointState, Leader, LeaderEndpoint, RateLimited, Superseded
 from agent.toolkit.text import as_suffix
 from agent.toolkit.waiting import cancel_and_wait
-
-ZonedOptionsT = TypeVar("ZonedOptionsT", bound=ZonedOptions)
 
 EPOCH_LABEL = "_quorate"
 """The label of the name that holds the epoch."""
@@ -52,7 +52,7 @@ class NotReplaceable(ActionError):
     """A name has records that quorate leaves alone, and that prevent the update."""
 
 
-class DnsName(LeaderEndpoint[OptionsT]):
+class DnsName[OptionsT: BaseModel](LeaderEndpoint[OptionsT]):
     """A `dns` entry of any provider."""
 
     @abc.abstractmethod
@@ -63,7 +63,7 @@ class DnsName(LeaderEndpoint[OptionsT]):
         """
 
 
-class DnsEndpoint(DnsName[ZonedOptionsT]):
+class DnsEndpoint[ZonedOptionsT: ZonedOptions](DnsName[ZonedOptionsT]):
     """The base class of DNS providers, for one or more names in a zone. All methods raise ActionError, without secrets in the message."""
 
     compares_all_records: ClassVar[bool] = False

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from actions.base import Guard
-from actions.instance_action import InstanceAction, ResultT
+from actions.instance_action import InstanceAction
 from actions.postgres.instance import PostgresInstance
 from actions.postgres.process import processes_of
 from actions.postgres.session import PostgresSession, as_action_error
 
 
-class PostgresAction(InstanceAction[ResultT]):
+class PostgresAction[ResultT](InstanceAction[ResultT]):
     """One change to one PostgreSQL instance."""
 
     instance: PostgresInstance

@@ -193,7 +193,7 @@ def _lock(stack: contextlib.ExitStack, path: Path, data_dir: Path) -> bool:
         fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
         if not os.path.samestat(os.fstat(file.fileno()), path.stat()):  # pgBackRest deletes the file before it releases the lock
             return False
-    except (BlockingIOError, FileNotFoundError):
+    except BlockingIOError, FileNotFoundError:
         return False
     file.truncate()  # it names its last holder, whose processes would regard the lock as theirs
     return True

@@ -14,7 +14,6 @@ import threading
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from types import MappingProxyType
 
 from actions.base import ActionError
 from actions.command import run_command
@@ -51,7 +50,7 @@ async def run(
     timeout_s: float,
     login: Login | None = None,
     output: Tail | None = None,
-    extra_environment: Mapping[str, str] = MappingProxyType({}),
+    extra_environment: Mapping[str, str] = frozendict(),
 ) -> ProgramResult:
     """Run a Postgres program to completion. Raises ActionTimeout and ActionError.
 
@@ -125,7 +124,7 @@ async def session_variables(instance: PostgresInstance) -> Mapping[str, str]:
     """Return the variables for a program that logs in for quorate. A server must not get them, or its own connections would."""
     try:
         server_version = await in_thread(major_version, instance.data_dir) * 10_000
-    except (OSError, ValueError):
+    except OSError, ValueError:
         server_version = 0
     return {"PGOPTIONS": startup_options({**OWN, "default_transaction_read_only": "off"}, server_version)}
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping
-from types import MappingProxyType
 
 from actions.base import ActionError, Guard
 from actions.instance_process import Process
@@ -33,13 +32,13 @@ class StartIsolated(Start):
     have other files of the same names. archive_gaps.py sends what the archive lacks after the promotion.
     """
 
-    _options: Mapping[str, str] = MappingProxyType({**NO_TARGET, ISOLATED: "on"})
+    _options: Mapping[str, str] = frozendict({**NO_TARGET, ISOLATED: "on"})
 
     def __init__(
         self,
         instance: PostgresInstance,
         session: PostgresSession,
-        safe_beyond: Mapping[int, int] = MappingProxyType({}),
+        safe_beyond: Mapping[int, int] = frozendict(),
         *,
         finish_recovery: bool = False,
         stuck_s: float = math.inf,

@@ -67,7 +67,7 @@ def _referenced_files(file: Path, root: Path) -> Iterator[tuple[str, Path]]:
     """
     try:
         lines = read_bytes(file).decode("utf-8", "surrogateescape").splitlines()
-    except (OSError, ActionError):
+    except OSError, ActionError:
         return
     for line in lines:
         match = _SETTING_LINE.match(line)

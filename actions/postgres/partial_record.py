@@ -39,7 +39,7 @@ def record_spans_segments(data_dir: Path, timeline: int, switch_lsn: int) -> boo
             length: int = _RECORD_LENGTH.unpack(file.read(_RECORD_LENGTH.size))[0]
             file.seek(last_page)
             address: int = _PAGE_HEADER.unpack(file.read(_PAGE_HEADER.size))[3]
-    except (FileNotFoundError, struct.error):
+    except FileNotFoundError, struct.error:
         return False
     later_pages = last_page // page_size - offset // page_size
     is_segment_complete = address == switch_lsn - switch_lsn % size + last_page

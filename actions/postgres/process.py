@@ -126,7 +126,7 @@ def sleep_count(pid: int) -> int | None:
     If two calls return the same number, the process slept for the whole time between them.
     """
     try:
-        lines = Path(f"/proc/{pid}/status").read_text(encoding="utf-8", errors="replace").splitlines()
+        lines = Path(f"/proc/{pid}/status").read_text(errors="replace").splitlines()
     except OSError:
         return None
     fields = dict(line.split(":", 1) for line in lines if ":" in line)
@@ -150,7 +150,7 @@ def _belongs_to(pid: int, data_dir: Path) -> bool:
 def _read_postmaster_pid(data_dir: Path) -> int | None:
     try:
         return abs(int(_read_lines(data_dir / "postmaster.pid")[0]))
-    except (ValueError, IndexError):
+    except ValueError, IndexError:
         return None
 
 

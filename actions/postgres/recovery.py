@@ -17,7 +17,6 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Mapping
 from pathlib import Path
-from types import MappingProxyType
 
 from actions.base import ActionError
 from actions.instance_process import POLL_S
@@ -68,7 +67,7 @@ def _marker_content(instance: PostgresInstance) -> bytes:
     return f"{instance.node} {newest_timeline(instance.data_dir)} {BOOT_ID.read_text(encoding='ascii')}".encode()
 
 
-async def needs_single_user_recovery(instance: PostgresInstance, safe_beyond: Mapping[int, int] = MappingProxyType({})) -> bool:
+async def needs_single_user_recovery(instance: PostgresInstance, safe_beyond: Mapping[int, int] = frozendict()) -> bool:
     """Return whether the server needs crash recovery in single-user mode, and can safely run it.
 
     It needs that if it would never accept connections when started as a standby. Call this before changing the data directory. Unless this

@@ -23,7 +23,6 @@ from dataclasses import replace
 from pathlib import Path
 
 import psycopg
-from psycopg.sql import SQL, Identifier
 
 from actions.base import ActionError, Guard, ReinitRequired
 from actions.instance import Login
@@ -110,7 +109,7 @@ class _Rejoin(PostgresAction[None]):
         login = self.instance.replication
         async with upstream_connection(self.instance, self.upstream, login, replication=True) as source:
             setting = "in_hot_standby" if source.info.server_version >= 140000 else "transaction_read_only"
-            rows = await with_deadline(source, fetch(source, SQL("SHOW {}").format(Identifier(setting))), self.instance.query_timeout_s)
+            rows = await with_deadline(source, fetch(source, t"SHOW {setting:i}"), self.instance.query_timeout_s)
         if rows[0][0] not in ("off", b"off"):
             raise ActionError(f"{self.upstream.node} is not a primary, so the data of this member is kept")
 
@@ -398,7 +397,7 @@ class Copy(_Rejoin):
         try:
             async with upstream_connection(self.instance, self.upstream, login) as source:
                 return int((await with_deadline(source, fetch(source, SIZE_QUERY), self.instance.follow_timeout_s))[0][0])
-        except (ActionError, psycopg.Error):
+        except ActionError, psycopg.Error:
             return 0
 
     def _finish_copy(self, facts: UpstreamFacts) -> None:

@@ -16,7 +16,6 @@ import psycopg
 from psycopg.conninfo import conninfo_to_dict
 from psycopg.pq import DiagnosticField, ExecStatus
 from psycopg.rows import TupleRow
-from psycopg.sql import SQL, Identifier
 
 from actions.base import ActionError, Guard, ReinitRequired
 from actions.instance_process import POLL_S
@@ -178,7 +177,7 @@ async def _query_facts(connection: psycopg.AsyncConnection[TupleRow], slot: str)
     system_identifier, timeline, lsn = (_text(value) for value in (await fetch(connection, "IDENTIFY_SYSTEM"))[0][:3])
     history = b""
     if int(timeline) > 1:
-        content = (await fetch(connection, SQL("TIMELINE_HISTORY {}").format(SQL(str(int(timeline))))))[0][1]
+        content = (await fetch(connection, t"TIMELINE_HISTORY {int(timeline):l}"))[0][1]
         history = content.encode() if isinstance(content, str) else bytes(content)
     return UpstreamFacts(system_identifier, int(timeline), parse_lsn(lsn), history, await _ensure_slot(connection, slot))
 
@@ -188,13 +187,13 @@ async def _ensure_slot(connection: psycopg.AsyncConnection[TupleRow], slot: str)
 
     Return an empty string if no slot is free or the permission is missing. Streaming works without a slot.
     """
-    create = SQL("CREATE_REPLICATION_SLOT {} PHYSICAL RESERVE_WAL").format(Identifier(slot))
+    create = t"CREATE_REPLICATION_SLOT {slot:i} PHYSICAL RESERVE_WAL"
     try:
         try:
             await fetch(connection, create)
         except psycopg.errors.DuplicateObject:
             if await _is_slot_invalidated(connection, slot):
-                await fetch(connection, SQL("DROP_REPLICATION_SLOT {}").format(Identifier(slot)))
+                await fetch(connection, t"DROP_REPLICATION_SLOT {slot:i}")
                 await fetch(connection, create)
     except psycopg.Error:
         return ""
@@ -210,9 +209,9 @@ async def _is_slot_invalidated(connection: psycopg.AsyncConnection[TupleRow], sl
     """
     version = connection.info.server_version
     if version < 180000:
-        return version >= 150000 and (await fetch(connection, SQL("READ_REPLICATION_SLOT {}").format(Identifier(slot))))[0][1] is None
+        return version >= 150000 and (await fetch(connection, t"READ_REPLICATION_SLOT {slot:i}"))[0][1] is None
     try:
-        await fetch(connection, SQL("START_REPLICATION SLOT {} PHYSICAL 0/0 TIMELINE 4294967295").format(Identifier(slot)))
+        await fetch(connection, t"START_REPLICATION SLOT {slot:i} PHYSICAL 0/0 TIMELINE 4294967295")
     except psycopg.errors.ObjectNotInPrerequisiteState:
         return True
     except psycopg.Error:

@@ -9,11 +9,11 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Coroutine, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager
-from typing import LiteralString, Self, TypeVar
+from string.templatelib import Template
+from typing import LiteralString, Self
 
 import psycopg
 from psycopg.rows import TupleRow
-from psycopg.sql import Composed
 
 from actions.base import ActionError, ActionTimeout
 from actions.instance import Login
@@ -22,7 +22,6 @@ from agent.toolkit.clients.postgres_queries import open_session, run_bounded
 from agent.toolkit.clients.postgres_sessions import OWN, SUPERUSER, WRITING, Settings
 
 Connection = psycopg.AsyncConnection[TupleRow]
-T = TypeVar("T")
 
 
 class PostgresSession:
@@ -62,7 +61,7 @@ class PostgresSession:
             raise ActionError(f"cannot connect to Postgres on port {self._instance.port}: {error_summary(error)}") from None
 
     async def rows(
-        self, query: LiteralString | Composed, parameters: Sequence[object] = (), *, timeout_s: float | None = None, once: bool = False
+        self, query: LiteralString | Template, parameters: Sequence[object] = (), *, timeout_s: float | None = None, once: bool = False
     ) -> list[TupleRow]:
         """Run one query and return its rows. If a reused connection turns out to be dead, reconnect and retry, unless `once` is set.
 
@@ -80,11 +79,11 @@ class PostgresSession:
         return await self._execute(await self.connection(limit_s), query, parameters, limit_s)
 
     async def _execute(
-        self, connection: Connection, query: LiteralString | Composed, parameters: Sequence[object], timeout_s: float
+        self, connection: Connection, query: LiteralString | Template, parameters: Sequence[object], timeout_s: float
     ) -> list[TupleRow]:
         try:
             return await with_deadline(connection, fetch(connection, query, parameters), timeout_s)
-        except (ActionTimeout, asyncio.CancelledError):
+        except ActionTimeout, asyncio.CancelledError:
             await self.disconnect()
             raise
 
@@ -140,13 +139,13 @@ async def local_replication_connection(instance: PostgresInstance) -> Connection
     return await open_session(instance.local_conninfo, SUPERUSER, password=instance.admin.password, replication="database")
 
 
-async def fetch(connection: Connection, query: LiteralString | Composed, parameters: Sequence[object] = ()) -> list[TupleRow]:
+async def fetch(connection: Connection, query: LiteralString | Template, parameters: Sequence[object] = ()) -> list[TupleRow]:
     """Run a query and return all rows, or an empty list if it has no result. It has no deadline; see `with_deadline`."""
-    cursor = await connection.execute(query, parameters or None)
+    cursor = await (connection.execute(query) if isinstance(query, Template) else connection.execute(query, parameters or None))
     return [] if cursor.description is None else await cursor.fetchall()
 
 
-async def with_deadline(connection: Connection, operation: Coroutine[object, object, T], timeout_s: float) -> T:
+async def with_deadline[T](connection: Connection, operation: Coroutine[object, object, T], timeout_s: float) -> T:
     """Await `operation` on `connection`. On timeout or cancellation, shut down the socket, so that nothing waits for the server."""
     try:
         return await run_bounded(connection, operation, timeout_s)

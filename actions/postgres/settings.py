@@ -16,8 +16,6 @@ import signal
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
-from psycopg.sql import SQL, Identifier, Literal
-
 from actions.base import ActionError
 from actions.instance_process import POLL_S, signal_process
 from actions.postgres import local_wal
@@ -76,7 +74,7 @@ async def change_settings(instance: PostgresInstance, session: PostgresSession, 
         await in_thread(write_role_settings, instance.data_dir, changed)  # without ALTER SYSTEM, the server does not write it
         changed = {}
     for name, value in changed.items():
-        await session.rows(SQL("ALTER SYSTEM SET {} = {}").format(Identifier(name), Literal(value)))
+        await session.rows(t"ALTER SYSTEM SET {name:i} = {value:l}")
     await session.rows("SELECT pg_reload_conf()")
     for name, value in settings.items():
         await _wait_for_setting(session, name, value)
@@ -88,7 +86,7 @@ async def reset_settings(instance: PostgresInstance, session: PostgresSession, n
         await in_thread(remove_settings, instance.data_dir, names)
     else:
         for name in names:
-            await session.rows(SQL("ALTER SYSTEM RESET {}").format(Identifier(name)))
+            await session.rows(t"ALTER SYSTEM RESET {name:i}")
     await session.rows("SELECT pg_reload_conf()")
 
 

@@ -13,7 +13,7 @@ import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import LiteralString, TypeVar
+from typing import LiteralString
 
 import psycopg
 from psycopg.rows import TupleRow
@@ -40,8 +40,6 @@ from agent.toolkit.text import format_lsn, size_text
 from agent.toolkit.threads import in_thread
 from agent.toolkit.waiting import cancel_and_wait
 from agent.watchdog.process import is_alive
-
-T = TypeVar("T")
 
 WATCH_INTERVAL_S = 0.5
 STALL_TIMEOUT_S = 1800.0
@@ -464,7 +462,7 @@ class Stage:
             return DamagedArchive(f"cannot read {missing[1]} from the WAL archive: {self._listed_stanza.explain(reason)}")
         return ActionError(f"the restored copy failed to start: {cause}")
 
-    async def _supervise(self, work: Awaitable[T]) -> T:
+    async def _supervise[T](self, work: Awaitable[T]) -> T:
         """Await the work, and cancel it if it fills the disk or stalls, or if the caller's check raises."""
         task = asyncio.ensure_future(work)
         logged_bytes = 0

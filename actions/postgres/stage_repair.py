@@ -9,8 +9,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
-from psycopg import sql
-
 from actions.base import ActionError
 from actions.instance import Login
 from actions.postgres.passwords import matches_stored_hash, scram_verifier
@@ -84,7 +82,7 @@ async def set_logins(stage: Stage, logins: Iterable[Login]) -> list[str]:
 
 
 async def _alter_role(stage: Stage, user: str, verifier: str | None) -> None:
-    statement = sql.SQL("ALTER ROLE {} LOGIN PASSWORD {} VALID UNTIL 'infinity'").format(sql.Identifier(user), sql.Literal(verifier))
+    statement = t"ALTER ROLE {user:i} LOGIN PASSWORD {verifier:l} VALID UNTIL 'infinity'"
     with as_action_error(f'cannot set the password of the role "{user}" in the restored copy'):
         async with stage.session() as session:
             await session.rows("SET default_transaction_read_only = off")

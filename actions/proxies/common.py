@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from actions.base import ActionError, ActionTimeout, ActionTooLate, Guard
 from actions.endpoint import EndpointState, Leader, Superseded
@@ -27,8 +27,6 @@ from agent.toolkit.waiting import shielded
 
 CAS_ATTEMPTS = 3
 """How many times a write is tried if its compare-and-set fails."""
-
-T = TypeVar("T")
 
 
 # ------------------------------------------------------------------ addresses
@@ -70,7 +68,7 @@ class UpdateMark:
         try:
             raw = json.loads(text)
             return cls(str(raw["group"]), int(raw["epoch"]), str(raw["node"]))
-        except (ValueError, KeyError, TypeError):
+        except ValueError, KeyError, TypeError:
             return None
 
     @property
@@ -100,7 +98,7 @@ class CasConflict(Exception):
     """A write was rejected because a value changed after it was read."""
 
 
-async def retry_cas(attempt: Callable[[], Awaitable[T]], label: str) -> T:
+async def retry_cas[T](attempt: Callable[[], Awaitable[T]], label: str) -> T:
     """Run `attempt`, and retry it if its compare-and-set fails. Raises ActionError if every attempt fails that way."""
     for _ in range(CAS_ATTEMPTS):
         with suppress(CasConflict):
@@ -134,7 +132,7 @@ class AtomicFile:
         """Raise ActionError if `write` would not be permitted."""
         await self._within_deadline(lambda: require_replaceable(self.path))
 
-    async def _within_deadline(self, access: Callable[[], T]) -> T:
+    async def _within_deadline[T](self, access: Callable[[], T]) -> T:
         if self._running is not None and not self._running.done():  # its caller was cancelled or timed out
             await asyncio.wait({self._running}, timeout=self._timeout_s)
             if not self._running.done():
@@ -203,7 +201,7 @@ async def resolve_host(host: str, timeout_s: float) -> frozenset[str]:
 def _read_text(path: Path) -> str:
     """Return the content of a file, or an empty string if it does not exist."""
     try:
-        return path.read_text(encoding="utf-8")
+        return path.read_text()
     except FileNotFoundError:
         return ""
     except (OSError, UnicodeDecodeError) as error:

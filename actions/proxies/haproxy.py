@@ -184,7 +184,7 @@ async def read_servers(socket: str, backend: str) -> tuple[Server, ...]:
 def _servers_in(response: str, socket: str, backend: str) -> tuple[Server, ...]:
     try:
         return parse_servers(response)
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         raise ActionError(f"{label_of(socket)} did not return the state of backend {backend}: {clean(response)}") from None
 
 

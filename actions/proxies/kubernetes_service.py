@@ -27,6 +27,7 @@ from agent.toolkit.security.tls import Tls
 from agent.toolkit.security.tls_options import TlsOptions
 from agent.toolkit.text import as_suffix, clean
 from agent.toolkit.threads import in_thread
+lazy from actions.http_exchange import Request, exchange
 
 POD_LABEL: Final = "statefulset.kubernetes.io/pod-name"
 NO_POD: Final = "no-leader"
@@ -85,7 +86,7 @@ class Service:
         """Whether `kubectl apply` has set a selector. Other tools do not keep their manifest in the object."""
         try:
             return bool(json.loads(self.annotations[APPLIED_ANNOTATION])["spec"]["selector"])
-        except (ValueError, KeyError, TypeError):
+        except ValueError, KeyError, TypeError:
             return False
 
     def points_to(self, leader: Leader) -> bool:
@@ -181,8 +182,6 @@ class KubernetesServiceEndpoint(LeaderEndpoint[KubernetesServiceOptions]):
         return Login(access, namespace, token)
 
     async def _request(self, login: Login, method: str, body: str = "", *, query: str = "", guard: Guard | None = None) -> HttpResponse:
-        from actions.http_exchange import Request, exchange  # noqa: PLC0415 - validating a configuration must not import aiohttp
-
         server = f"the Kubernetes API at {login.access.url}"
         url = f"{login.access.url}/api/v1/namespaces/{login.namespace}/services/{self._options.name}?fieldManager=quorate{query}"
         headers = {"Content-Type": "application/merge-patch+json"} | ({"Authorization": f"Bearer {login.token}"} if login.token else {})
@@ -218,12 +217,12 @@ def _parse_service(response: HttpResponse) -> Service:
         metadata = raw["metadata"]
         selector = dict(raw["spec"].get("selector", {}))
         return Service(metadata["resourceVersion"], selector, dict(metadata.get("annotations", {})), raw["spec"]["type"] == "ExternalName")
-    except (ValueError, KeyError, TypeError, AttributeError):
+    except ValueError, KeyError, TypeError, AttributeError:
         raise ActionError("the Kubernetes API did not return a Service; check `url`") from None
 
 
 def _reason(response: HttpResponse) -> str:
     try:
         return as_suffix(str(json.loads(response.body)["message"]))
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return ""

@@ -22,7 +22,7 @@ import contextlib
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, ClassVar
+from typing import Any, ClassVar
 
 from pydantic import BaseModel
 
@@ -33,9 +33,7 @@ from actions.proxies.pgbouncer_options import PgBouncerOptions
 from agent.toolkit.errors import CoordinationError
 from agent.toolkit.hosts import with_port
 from agent.toolkit.polling import Polling
-
-if TYPE_CHECKING:
-    from actions.proxies.pgbouncer_console import Console
+lazy from actions.proxies.pgbouncer_console import Console, Processes, open_console
 
 SHARED_REMEDY = "Give each process an address of its own, and list these in `consoles`"
 
@@ -89,8 +87,6 @@ class PgBouncerEndpoint(PausableEndpoint[PgBouncerOptions]):
 """
 
     def __init__(self, options: PgBouncerOptions) -> None:
-        from actions.proxies.pgbouncer_console import Processes, open_console  # noqa: PLC0415 - validating options needs no psycopg
-
         super().__init__(options)
         self._console = partial(open_console, options)
         self._processes = partial(Processes, options)

@@ -6,6 +6,7 @@ import re
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
+from string.templatelib import Template
 from typing import Any, LiteralString, Self
 
 import psycopg
@@ -40,16 +41,16 @@ class Console:
 
     async def set_config_file(self, file: str) -> None:
         """Make PgBouncer read its configuration from this file from now on."""
-        await self.execute(sql.SQL("SET conffile = {}").format(sql.Literal(file)))
+        await self.execute(t"SET conffile = {file:l}")
 
     async def execute_for_database(self, command: LiteralString, database: str) -> None:
         """Run a command for one database."""
-        await self.execute(sql.SQL(command + " {}").format(sql.Identifier(database)))
+        await self.execute(t"{sql.SQL(command):q} {database:i}")
 
     async def pause(self, database: str, patience_s: float) -> bool:
         """Pause a database, and return whether its running transactions ended in time. If not, this connection is unusable afterwards."""
         try:
-            await with_deadline(self.connection, self._rows(sql.SQL("PAUSE {}").format(sql.Identifier(database))), patience_s)
+            await with_deadline(self.connection, self._rows(t"PAUSE {database:i}"), patience_s)
         except ActionTimeout:
             return False
         except psycopg.Error as error:
@@ -76,7 +77,7 @@ class Console:
         version_text = self.connection.info.parameter_status("server_version") or ""
         return tuple(int(number) for number in re.findall(r"\d+", version_text.partition("/")[0]))
 
-    async def execute(self, command: LiteralString | sql.Composed) -> Sequence[Mapping[str, Any]]:
+    async def execute(self, command: LiteralString | Template) -> Sequence[Mapping[str, Any]]:
         """Run a command and return its rows by column name, because the columns differ between versions. Raises ActionError."""
         try:
             async with request_deadline(self.name, self.timeout_s):
@@ -84,7 +85,7 @@ class Console:
         except psycopg.Error as error:
             raise ActionError(f"{self.name} rejected the command: {clean(error_summary(error))}") from None
 
-    async def _rows(self, command: LiteralString | sql.Composed) -> Sequence[Mapping[str, Any]]:
+    async def _rows(self, command: LiteralString | Template) -> Sequence[Mapping[str, Any]]:
         cursor = await self.connection.execute(command)
         names = [column.name for column in cursor.description or ()]
         return [dict(zip(names, row, strict=True)) for row in await cursor.fetchall()] if names else []

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeVar
 
 from pydantic import BaseModel, Field, TypeAdapter, ValidationError
 
@@ -12,8 +11,7 @@ from actions.base import ActionError
 from agent.toolkit.clients.http_response import HttpResponse
 from agent.toolkit.security.tls_options import TlsOptions
 from agent.toolkit.text import as_suffix
-
-T = TypeVar("T")
+lazy from actions.http_exchange import Request, exchange, read_headers
 
 
 class Element(BaseModel):
@@ -51,7 +49,7 @@ class TraefikApi:
     headers_file: Path | None
     timeout_s: float
 
-    async def read(self, model: TypeAdapter[T], path: str) -> T | None:
+    async def read[T](self, model: TypeAdapter[T], path: str) -> T | None:
         """Read the object at a path such as `http/services/shop@file`. Return None if Traefik has no such router or service."""
         response = await self.get(f"Traefik's API at {self.url}", f"{self.url}/api/{path}")
         if response.status == 404 and ("service not found" in response.text or "router not found" in response.text):
@@ -64,7 +62,5 @@ class TraefikApi:
 
     async def get(self, label: str, url: str) -> HttpResponse:
         """Request any URL with the API's headers and TLS settings."""
-        from actions.http_exchange import Request, exchange, read_headers  # noqa: PLC0415 - validating options needs no client
-
         headers = await read_headers(self.headers_file, self.timeout_s)
         return await exchange(label, Request("GET", url, tls=self.tls.client_tls), headers, self.timeout_s)

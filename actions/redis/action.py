@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from actions.instance_action import InstanceAction, ResultT
+from actions.instance_action import InstanceAction
 from actions.redis.instance import RedisInstance
 from actions.redis.process import processes_of, recorded_process, require_no_hidden_redis
 from agent.watchdog.process import is_alive, kill_tree
 
 
-class RedisAction(InstanceAction[ResultT]):
+class RedisAction[ResultT](InstanceAction[ResultT]):
     """One change to one Redis instance."""
 
     instance: RedisInstance

@@ -68,7 +68,7 @@ def last_position(config_file: Path, data_dir: Path) -> AofPosition | None:
     try:
         file = current_aof_file(config_file, data_dir)
         status = None if file is None else file.stat()
-    except (OSError, ActionError):
+    except OSError, ActionError:
         return None
     for position in reversed(_read_positions(data_dir)):
         if status is not None and position.inode == status.st_ino and position.bytes <= status.st_size:
@@ -80,7 +80,7 @@ def _read_positions(data_dir: Path) -> tuple[AofPosition, ...]:
     """Return the recorded positions, or none if the file is missing or invalid."""
     try:
         return tuple(_parse_position(*entry) for entry in json.loads(files.read(data_dir / POSITIONS_FILE)))
-    except (ActionError, ValueError, TypeError):
+    except ActionError, ValueError, TypeError:
         return ()
 
 

@@ -37,7 +37,7 @@ async def pause_and_catch_up(session: RedisSession, members: Collection[Address]
                     offsets[member] = int(state["master_repl_offset"])
                     if offsets[member] >= offset:
                         return
-        except (ActionError, KeyError, ValueError):  # it is down, or rejects the connection
+        except ActionError, KeyError, ValueError:  # it is down, or rejects the connection
             offsets.pop(member, None)
 
     with contextlib.suppress(TimeoutError):

@@ -68,7 +68,7 @@ class Demote(RedisAction[int]):
                 async with asyncio.timeout(self.instance.query_timeout_s):
                     await self._withdraw()
                     return await self._demote(session, guard)
-            except (ActionError, OSError, KeyError, ValueError):
+            except ActionError, OSError, KeyError, ValueError:
                 await self._kill(KILL_BUDGET_S)
                 return offset
 

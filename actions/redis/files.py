@@ -126,7 +126,7 @@ def read_history(data_dir: Path) -> tuple[HistoryEntry, ...]:
     """Return the known replication IDs, newest last, or none if the file is missing or invalid."""
     try:
         return tuple(HistoryEntry(str(row[0]), int(row[1]), int(row[2]), int(row[3])) for row in json.loads(read(data_dir / HISTORY_FILE)))
-    except (ActionError, ValueError, TypeError, LookupError):
+    except ActionError, ValueError, TypeError, LookupError:
         return ()
 
 

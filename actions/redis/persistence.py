@@ -52,7 +52,7 @@ def _directives(path: Path, data_dir: Path, visited: list[Path]) -> Iterator[tup
             continue
         try:
             value = shlex.split(line)[1]
-        except (ValueError, IndexError):
+        except ValueError, IndexError:
             raise ActionError(f"{path}: cannot parse the value of {name}") from None
         if name != "include":
             yield name, value, line

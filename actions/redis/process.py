@@ -30,7 +30,7 @@ def recorded_process(data_dir: Path) -> Process | None:
     try:
         _, pid, ticks = (data_dir / ROLE_FILE).read_bytes().split()
         return Process(int(pid), int(ticks))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 
@@ -81,7 +81,7 @@ def _belongs_to(pid: int, data_dir: Path) -> bool:
 
 def _process_name(pid: int) -> str:
     with contextlib.suppress(OSError):
-        return Path(f"/proc/{pid}/comm").read_text(encoding="utf-8", errors="replace")
+        return Path(f"/proc/{pid}/comm").read_text(errors="replace")
     return ""
 
 

@@ -298,5 +298,5 @@ def _plain_message(line: str) -> str:
     try:
         document = json.loads(line)
         return str(document.get("error", document)["message"])
-    except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
+    except ValueError, TypeError, KeyError, AttributeError, RecursionError:
         return line

@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from enum import StrEnum
 from ipaddress import IPv4Interface, IPv6Interface, ip_address, ip_interface, ip_network
-from typing import Annotated, Literal, Self, TypeVar
+from typing import Annotated, Literal, Self
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Discriminator, Field, Tag, model_validator
 
@@ -17,8 +17,6 @@ DEFAULT_ROUTE = "default"
 MAX_LABEL_LENGTH = 15
 """IFNAMSIZ without the terminating NUL."""
 MAIN_TABLE = 254
-
-IdsT = TypeVar("IdsT", bound=Mapping[str, object])
 
 
 class Mode(StrEnum):
@@ -190,7 +188,7 @@ def _like(example: str, pattern: str) -> AfterValidator:
     return AfterValidator(validate)
 
 
-def _validate_ids(ids: IdsT) -> IdsT:
+def _validate_ids[IdsT: Mapping[str, object]](ids: IdsT) -> IdsT:
     if len(set(ids.values())) < len(ids):
         raise ValueError("expected a different ID for each member")
     return ids

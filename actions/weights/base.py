@@ -5,7 +5,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import ClassVar, Generic, TypeVar
+from typing import ClassVar
 
 from pydantic import BaseModel, ConfigDict
 
@@ -79,10 +79,7 @@ class Reading:
     """The open connections on which a client may be waiting for a side, if the proxy reports them but not its open requests."""
 
 
-Options = TypeVar("Options", bound=WeightOptions)
-
-
-class WeightedProxy(ABC, Generic[Options]):
+class WeightedProxy[Options: WeightOptions](ABC):
     """One service, backend or upstream of the proxy on this host."""
 
     kind: ClassVar[str]

@@ -212,7 +212,7 @@ def _scale_to_range(weights: Mapping[str, int]) -> Mapping[str, int]:
 def _total(rows: list[dict[str, str]], *columns: str) -> int:
     try:
         return sum(int(row[column] or 0) for row in rows for column in columns)
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         raise ActionError(f"HAProxy did not return the counters {', '.join(columns)}") from None
 
 

@@ -6,15 +6,14 @@ import contextlib
 import math
 from collections import Counter
 from collections.abc import Collection, Mapping
-from typing import TYPE_CHECKING
+
+lazy from prometheus_client.parser import text_string_to_metric_families
+lazy from prometheus_client.samples import Sample
 
 from actions.base import ActionError
 from actions.weights.base import Counters
 from actions.weights.statuses import GRPC_UNKNOWN, Result, grpc_result, http_result
 from agent.toolkit.latencies import Latencies
-
-if TYPE_CHECKING:
-    from prometheus_client.samples import Sample
 
 DURATIONS = "traefik_service_request_duration_seconds"
 CONNECTIONS = "traefik_open_connections"
@@ -24,8 +23,6 @@ STREAMS = ("websocket", "sse")
 
 def parse_counters(metrics: str, services: Mapping[str, str], slow_s: float | None) -> Mapping[str, Counters]:
     """Return the counters of each side from the metrics. A service has no series before its first request."""
-    from prometheus_client.parser import text_string_to_metric_families  # noqa: PLC0415 - only during a rollout
-
     labels = [f'service="{name}"' for name in services.values()]
     lines = "\n".join(line for line in metrics.splitlines() if line.startswith(DURATIONS) and any(label in line for label in labels))
     try:
@@ -34,7 +31,7 @@ def parse_counters(metrics: str, services: Mapping[str, str], slow_s: float | No
             side: _counters([sample for sample in samples if sample.labels.get("service") == name], slow_s)
             for side, name in services.items()
         }
-    except (ValueError, KeyError, IndexError, OverflowError):
+    except ValueError, KeyError, IndexError, OverflowError:
         raise ActionError("Traefik did not return valid Prometheus metrics") from None
 
 
@@ -65,8 +62,6 @@ def _counters(samples: list[Sample], slow_s: float | None) -> Counters:
 
 def parse_connections(metrics: str, entry_points: Collection[str]) -> int | None:
     """Return the number of open connections at these entry points, or None if Traefik does not report it."""
-    from prometheus_client.parser import text_string_to_metric_families  # noqa: PLC0415 - only during a rollout
-
     lines = "\n".join(line for line in metrics.splitlines() if line.startswith(CONNECTIONS))
     with contextlib.suppress(ValueError, IndexError, OverflowError):
         samples = (sample for family in text_string_to_metric_families(lines) for sample in family.samples)

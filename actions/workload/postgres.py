@@ -6,11 +6,12 @@ import contextlib
 import math
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass, field
+from string.templatelib import Template
 
 import psycopg
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 from psycopg.rows import TupleRow
-from psycopg.sql import SQL, Composed, Identifier
+from psycopg.sql import Identifier
 
 from actions.base import ActionError
 from actions.postgres.session import Connection, PostgresSession, error_summary, fetch, with_deadline
@@ -18,7 +19,6 @@ from agent.toolkit.connections import first_reachable
 from agent.toolkit.resolver import addresses_of
 
 DRILL_TABLE = "quorate_drill"
-_CREATE = SQL("CREATE TABLE IF NOT EXISTS {} (id bigint PRIMARY KEY)")
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,12 +80,16 @@ def servers_of(dsn: str, password: str | None = None, table: str = DRILL_TABLE) 
     )
 
 
+def _creation_of(table: Identifier) -> Template:
+    return t"CREATE TABLE IF NOT EXISTS {table:i} (id bigint PRIMARY KEY)"
+
+
 async def create_table_for(user: str, admin: PostgresSession) -> None:
     """Create the drills' table for a role that may not create tables. Raises ActionError."""
     table = Identifier("public", DRILL_TABLE)
     try:
-        await admin.rows(_CREATE.format(table))
-        await admin.rows(SQL("GRANT SELECT, INSERT, DELETE ON {} TO {}").format(table, Identifier(user)))
+        await admin.rows(_creation_of(table))
+        await admin.rows(t"GRANT SELECT, INSERT, DELETE ON {table:i} TO {user:i}")
     except psycopg.Error as error:
         raise ActionError(error_summary(error)) from None
     finally:
@@ -98,17 +102,17 @@ class _Table:
         self._name = name
 
     async def reset(self) -> None:
-        if await self._rows(SQL("SELECT 1 WHERE to_regclass({}) IS NULL").format(self._name)):  # IF NOT EXISTS needs the privilege too
-            await self._rows(_CREATE.format(Identifier(self._name)))
-        await self._rows(SQL("DELETE FROM {}").format(Identifier(self._name)))
+        if await self._rows(t"SELECT 1 WHERE to_regclass({self._name:l}) IS NULL"):  # IF NOT EXISTS needs the privilege too
+            await self._rows(_creation_of(Identifier(self._name)))
+        await self._rows(t"DELETE FROM {self._name:i}")
 
     async def write(self, number: int) -> None:
-        await self._rows(SQL("INSERT INTO {} (id) VALUES ({})").format(Identifier(self._name), number))
+        await self._rows(t"INSERT INTO {self._name:i} (id) VALUES ({number:l})")
 
     async def stored(self) -> set[int]:
-        return {row[0] for row in await self._rows(SQL("SELECT id FROM {}").format(Identifier(self._name)))}
+        return {row[0] for row in await self._rows(t"SELECT id FROM {self._name:i}")}
 
-    async def _rows(self, query: Composed) -> list[TupleRow]:
+    async def _rows(self, query: Template) -> list[TupleRow]:
         try:
             return await with_deadline(self._connection, fetch(self._connection, query), math.inf)  # the writer cancels it at its deadline
         except psycopg.Error as error:

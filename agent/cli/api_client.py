@@ -19,7 +19,9 @@ import threading
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import Any, cast
+
+lazy from pydantic import TypeAdapter, ValidationError
 
 from agent.cli.credentials import Exchange, NotSent, Reply, Token
 from agent.cli.defaults import TOKEN_VARIABLE
@@ -29,24 +31,17 @@ from agent.configuration.parsing.document import Tree, UnreadableDocument, read_
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.security.secrets import read_secret
 from agent.toolkit.security.tls import Tls, TlsError
+lazy from agent.configuration.model import ApiTls, Configuration
+lazy from agent.reporting.seen import refusal_of
 
 CONNECT_TIMEOUT_S = 2.0
 RESPONSE_TIMEOUT_S = 8.0
 MAX_RESPONSE_BYTES = 8 << 20
 
-if TYPE_CHECKING:
-    from pydantic import TypeAdapter
-
-    from agent.configuration.model import ApiTls, Configuration
-
-T = TypeVar("T")
-
 
 @functools.cache
 def _adapter(kind: Any) -> TypeAdapter[Any]:
     """Return the parser of a type. Building one costs far more than using it, and commands that wait poll many times."""
-    from pydantic import TypeAdapter  # noqa: PLC0415 - slow; only when a command runs
-
     return TypeAdapter(kind)
 
 
@@ -63,14 +58,12 @@ class ApiResponse:
         """Return the message of an error response."""
         try:
             message = json.loads(self.body)["error"]
-        except (ValueError, KeyError, TypeError):
+        except ValueError, KeyError, TypeError:
             return f"HTTP status {self.status}"
         return str(message)
 
-    def parsed(self, kind: type[T]) -> T:
+    def parsed[T](self, kind: type[T]) -> T:
         """Parse the body as `kind`. Raises NoAgentReachable if it comes from an incompatible version, or not from an agent at all."""
-        from pydantic import ValidationError  # noqa: PLC0415 - slow; only when a command runs
-
         try:
             return cast("T", _adapter(cast("Any", kind)).validate_json(self.body))
         except ValidationError:
@@ -111,7 +104,7 @@ class ApiClient:
         anonymous = replace(self.only(node), token=None)
         try:
             _call_with_timeout(timeout_s, lambda: anonymous.get("/livez", also_accept=http.client.UNAUTHORIZED))
-        except (TimeoutError, NoAgentReachable, Refused):
+        except TimeoutError, NoAgentReachable, Refused:
             return False
         return True
 
@@ -138,7 +131,7 @@ class ApiClient:
             raise Refused(f"{refusal.node} refused the request: {refusal.sentence}")
         raise NoAgentReachable("cannot get an answer from any agent (" + "; ".join(failures) + ")")
 
-    def read(self, kind: type[T], path: str, also_accept: int = http.client.OK) -> T:
+    def read[T](self, kind: type[T], path: str, also_accept: int = http.client.OK) -> T:
         """Like `get`, but parse the body as `kind`."""
         return self.get(path, also_accept).parsed(kind)
 
@@ -196,11 +189,10 @@ class ApiClient:
         response = get("/api/v1/stamp")
         if response.status == http.client.OK:
             return {"stamp": response.parsed(_Stamp).stamp, "seen": {} if seen is None else seen.state}
-        if seen is not None and seen.path and (current := get(seen.path)).status == http.client.OK:
-            from agent.reporting.seen import refusal_of  # noqa: PLC0415 - slow; only when a command runs
-
-            if refusal := refusal_of(seen.state, current.parsed(dict[str, object])):
-                raise Refused(refusal)
+        if seen is None or not seen.path or (current := get(seen.path)).status != http.client.OK:
+            return {}
+        if refusal := refusal_of(seen.state, current.parsed(dict[str, object])):
+            raise Refused(refusal)
         return {}
 
     def _request(self, node: str, host: str, port: int, method: str, path: str, body: bytes | None) -> ApiResponse:
@@ -251,7 +243,7 @@ def _send(connection: http.client.HTTPConnection, method: str, path: str, body: 
     return Reply(response.status, response.headers, content)
 
 
-def _call_with_timeout(timeout_s: float, work: Callable[[], T]) -> T:
+def _call_with_timeout[T](timeout_s: float, work: Callable[[], T]) -> T:
     """Run `work` in a thread and wait for a limited time, so that a server that sends one byte per second cannot block the caller."""
     results: queue.Queue[tuple[T | None, Exception | None]] = queue.Queue(1)
 
@@ -342,7 +334,7 @@ def read_known_agents(path: Path) -> KnownAgents | None:
     """
     try:
         document = read_document(path.read_text(encoding="utf-8-sig"), os.environ, without="checks")
-    except (OSError, UnicodeDecodeError, UnreadableDocument):
+    except OSError, UnicodeDecodeError, UnreadableDocument:
         return None
     nodes, groups, api = (document.values.get(key) or {} for key in ("nodes", "groups", "api"))
     if document.problems or not isinstance(nodes, dict) or not isinstance(groups, dict) or not isinstance(api, dict) or "tls" in api:

@@ -123,7 +123,7 @@ def follow(
     watcher = _JobWatcher(client, job, after_event)
     try:
         return watcher.follow(answer)
-    except (KeyboardInterrupt, typer.Abort):
+    except KeyboardInterrupt, typer.Abort:
         if not detaches:
             raise
         if watcher.job.question:

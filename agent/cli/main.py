@@ -35,9 +35,9 @@ def run_app(build: Callable[[], typer.Typer], argv: list[str], name: str) -> int
     try:
         code = build()(argv, prog_name=name, standalone_mode=False)
         sys.stdout.flush()
-    except (KeyboardInterrupt, typer.Abort):
+    except KeyboardInterrupt, typer.Abort:
         return EXIT_INTERRUPTED
-    except (BrokenPipeError, SystemExit):  # the reader closed the pipe (typer may notice that first, and exit)
+    except BrokenPipeError, SystemExit:  # the reader closed the pipe (typer may notice that first, and exit)
         _discard_output()
         return EXIT_FAILURE
     except typer.TyperException as error:

@@ -8,7 +8,7 @@ import os
 import socket
 import sys
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -22,10 +22,8 @@ from agent.reporting.status import GroupStatus
 from agent.toolkit.errors import UsageError
 from agent.toolkit.text import without_controls
 from agent.toolkit.threads import in_thread
-
-if TYPE_CHECKING:
-    from agent.configuration.model import Configuration
-
+lazy from agent.configuration.model import Configuration
+lazy from agent.configuration.parsing.error_messages import did_you_mean
 
 ReasonOption = Annotated[str, typer.Option("--reason", "-r", metavar="TEXT", help="Reason, recorded with your user name.")]
 YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")]
@@ -50,8 +48,6 @@ def prompt(question: str) -> str:
 
 def require_member(configuration: Configuration, group: str, node: str, option: str) -> None:
     """Raise UsageError, suggesting the closest name, unless the node is a member. The message begins with `option`."""
-    from agent.configuration.parsing.error_messages import did_you_mean  # noqa: PLC0415 - slow, and not always needed
-
     members = configuration.groups[group].members
     if node not in members:
         raise UsageError(f"{option}{node} is not a member of {group}{did_you_mean(node, members)}; members: {', '.join(sorted(members))}")
@@ -61,7 +57,7 @@ def operator_name() -> str:
     """Return the operator as user@host. Under sudo, this is the user who ran sudo."""
     try:
         user = os.environ.get("SUDO_USER") or getpass.getuser()
-    except (KeyError, OSError):
+    except KeyError, OSError:
         user = str(os.getuid())
     return f"{user}@{socket.gethostname()}"
 

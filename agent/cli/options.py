@@ -15,19 +15,23 @@ from enum import StrEnum
 from functools import wraps
 from inspect import Parameter, signature
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
+lazy from pydantic_core import to_jsonable_python
+lazy from rich.console import Console
 
 from agent.cli.defaults import DEFAULT_FILE, TOKEN_VARIABLE
 from agent.toolkit.errors import ConfigurationError, UsageError
 from agent.toolkit.text import escape_controls, without_controls
-
-if TYPE_CHECKING:  # the configuration's model and rich are slow to import; `--help` needs neither
-    from rich.console import Console
-
-    from agent.cli.api_client import ApiClient
-    from agent.configuration.model import Configuration
+lazy from agent.cli.api_client import ApiClient, client_at, client_of, read_known_agents
+lazy from agent.cli.views.safe_console import SafeConsole
+lazy from agent.configuration.check_labels import parse_label_filter
+lazy from agent.configuration.group_spec import local_node_name
+lazy from agent.configuration.loader import load
+lazy from agent.configuration.model import Configuration
+lazy from agent.configuration.parsing.error_messages import did_you_mean
+lazy from agent.daemon.configuration_file import fallback_for
 
 NO_CONFIGURATION = (
     f"there is no {DEFAULT_FILE} and no ./{DEFAULT_FILE.name}. To begin, try `quorate check https://example.org`, watch a failover with "
@@ -134,8 +138,6 @@ class ClientOptions:
 
         If the local node cannot be determined, as on a workstation, no agent is preferred.
         """
-        from agent.cli.api_client import client_of  # noqa: PLC0415 - it imports the configuration
-
         try:
             first = local_node(configuration, self.node)
         except ConfigurationError:
@@ -144,8 +146,6 @@ class ClientOptions:
 
     def quick_client(self, group: str | None = None) -> tuple[ApiClient, tuple[str, ...]]:
         """Return a client and the names of all groups, if possible without validating the whole file. `group` must be known."""
-        from agent.cli.api_client import client_at, read_known_agents  # noqa: PLC0415 - it imports the configuration
-
         agents = read_known_agents(self.config)
         if agents is not None and (group is None or group in agents.groups) and (self.node is None or self.node in agents.api):
             return client_at(agents.api, agents.preferred_node(self.node), self.effective_token_file), agents.groups
@@ -195,37 +195,27 @@ def client_command(
 
 def load_configuration(path: Path) -> Configuration:
     """Load the configuration. Raises ConfigurationError with every problem found."""
-    from agent.configuration.loader import load  # noqa: PLC0415 - pydantic is slow, and not needed for --help
-
     require_configuration(path)
-    if os.environ.get("QUORATE_CONFIG_FALLBACK") and path == Path(os.environ.get("QUORATE_CONFIG") or DEFAULT_FILE):
-        from agent.daemon.configuration_file import fallback_for  # noqa: PLC0415 - only in the image
-
-        if fallback := fallback_for(path, os.environ):
-            echo_stderr(f"warning: {fallback.sentence}")
-            path = fallback.path
+    may_fall_back = os.environ.get("QUORATE_CONFIG_FALLBACK") and path == Path(os.environ.get("QUORATE_CONFIG") or DEFAULT_FILE)
+    if may_fall_back and (fallback := fallback_for(path, os.environ)):
+        echo_stderr(f"warning: {fallback.sentence}")
+        path = fallback.path
     return load(path, os.environ)
 
 
 def local_node(configuration: Configuration, node_option: str | None) -> str:
     """Return the name of the local node. Raises UsageError or ConfigurationError if it cannot be determined."""
-    from agent.configuration.group_spec import local_node_name  # noqa: PLC0415 - slow, and not needed for --help
-
     return local_node_name(configuration, node_option, os.environ, socket.gethostname())
 
 
 def require_known(noun: str, name: str, known: Collection[str]) -> None:
     """Raise UsageError, suggesting the closest name, if `name` is not known. `noun` is "group", "gate", "channel" or the like."""
     if name not in known:
-        from agent.configuration.parsing.error_messages import did_you_mean  # noqa: PLC0415 - slow, and not needed for --help
-
         raise UsageError(f"unknown {noun} {name}{did_you_mean(name, known)}; configured: {', '.join(sorted(known)) or 'none'}")
 
 
 def label_filter(pairs: Collection[str] | None) -> dict[str, str]:
     """Return the labels of --label. Raises UsageError."""
-    from agent.configuration.check_labels import parse_label_filter  # noqa: PLC0415 - slow, and not needed for --help
-
     try:
         return parse_label_filter(pairs or ())
     except ValueError as error:
@@ -251,8 +241,6 @@ def echo_stderr(line: str) -> None:
 
 def echo_json(value: object, *, indent: int | None = 2) -> None:
     """Print the result as JSON. `value` may consist of dataclasses, enums and plain values."""
-    from pydantic_core import to_jsonable_python  # noqa: PLC0415 - slow; only for JSON
-
     echo(escape_controls(json.dumps(to_jsonable_python(value, inf_nan_mode="constants"), indent=indent, ensure_ascii=False)))
 
 
@@ -261,7 +249,5 @@ def console() -> Console:
 
     On a terminal, output is coloured and as wide as the terminal. In a pipe, it is plain and PIPE_COLUMNS wide.
     """
-    from agent.cli.views.safe_console import SafeConsole  # noqa: PLC0415 - slow; only for tables
-
     width = None if sys.stdout.isatty() or "COLUMNS" in os.environ else PIPE_COLUMNS
     return SafeConsole(markup=False, emoji=False, highlight=False, width=width)

@@ -40,7 +40,7 @@ def run_dump(command: JobCommand, file: Path, database: str, reason: str, *, has
             job = follow(command.client, job, None, detaches=False)
             if job.outcome is None:
                 _download(command.client.only(str(job.results["node"])), job, temporary_file, file)
-        except (KeyboardInterrupt, typer.Abort):
+        except KeyboardInterrupt, typer.Abort:
             _abort(command.client, job, "the command was interrupted")
             raise typer.Exit(EXIT_INTERRUPTED) from None
         except QuorateError:

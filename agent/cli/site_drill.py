@@ -77,7 +77,7 @@ class SiteDrill:
         try:
             for command in commands:
                 jobs.append(command.start(reason))  # noqa: PERF401 - a failure must keep the jobs that have started
-        except (Refused, NoAgentReachable):
+        except Refused, NoAgentReachable:
             for job in jobs:
                 echo_stderr(f"The drill of {job.subject} continues. To stop it: quorate job abort {job.identity}")
             raise

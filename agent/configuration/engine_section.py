@@ -4,15 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import TypeVar
 
 from agent.configuration.model import Configuration, Group, Member
 from agent.configuration.parsing.document import Path, SourceLocation
 from agent.configuration.parsing.validation import Section, Validated, validate
 from agent.configuration.sections.instances import INSTANCES, Instance, Postgres, Redis, Sentinel, Service
 from agent.toolkit.errors import ConfigurationError
-
-InstanceT = TypeVar("InstanceT", bound=Instance)
 
 
 def instance_of(group: Group, node: str) -> Instance:
@@ -48,7 +45,7 @@ def sentinel_of(group: Group, node: str | None = None) -> Sentinel:
     return _typed_instance(Sentinel, group, node or min(group.members))
 
 
-def _typed_instance(kind: type[InstanceT], group: Group, node: str) -> InstanceT:
+def _typed_instance[InstanceT: Instance](kind: type[InstanceT], group: Group, node: str) -> InstanceT:
     instance = instance_of(group, node)
     assert isinstance(instance, kind), f"{node} runs {group.engine}"
     return instance

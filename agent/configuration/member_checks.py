@@ -9,6 +9,8 @@ import copy
 from collections.abc import Collection, Iterator, Mapping
 from pathlib import PurePosixPath
 
+lazy from psycopg.conninfo import make_conninfo
+
 from agent.configuration.engine_section import merged_section
 from agent.configuration.model import Group, Node
 from agent.configuration.parsing.document import Tree
@@ -126,8 +128,6 @@ def access_keys(login: Keys, tls: Tree) -> Keys:
 
 def _dsn_parameters(login: Keys, keys: Keys) -> str:
     """Return the part of a connection string that has the user, the database and the postgres.tls settings."""
-    from psycopg.conninfo import make_conninfo  # noqa: PLC0415 - only for this engine
-
     parameters = {"user": str(login.get("user", "quorate")), "dbname": str(keys.get("database", "postgres"))}
     if isinstance(tls := keys.get("tls"), dict):
         parameters["sslmode"] = str(tls.get("mode", "verify-full"))

@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Annotated, Any, TypeVar, Union
+from typing import Annotated, Any, Union
 
 from pydantic import BaseModel, Field, GetCoreSchemaHandler, GetJsonSchemaHandler, TypeAdapter, ValidationInfo, create_model
 from pydantic.json_schema import JsonSchemaValue
@@ -16,8 +16,6 @@ from pydantic_core import CoreSchema, PydanticKnownError, core_schema
 
 from actions.dns.options import DnsOptions
 from actions.loading import Package, known_kinds, load_kind
-
-ModelT = TypeVar("ModelT", bound=BaseModel)
 
 PROVIDER_KEY = "provider"
 """The key of a `dns` entry that selects the model for its other keys."""
@@ -84,7 +82,7 @@ Dns = Annotated[DnsOptions, OptionsOf(Package.DNS)]
 """A DNS name that follows the leader, with the options of its provider."""
 
 
-def with_kinds(package: Package) -> Callable[[type[ModelT]], type[ModelT]]:
+def with_kinds[ModelT: BaseModel](package: Package) -> Callable[[type[ModelT]], type[ModelT]]:
     """Return a class decorator that adds an optional field to a model for each action type in `package`, a subpackage of actions/."""
 
     def extended(model: type[ModelT]) -> type[ModelT]:

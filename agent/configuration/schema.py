@@ -66,7 +66,7 @@ def _body_of(model: type[BaseModel]) -> list[ast.stmt]:
     """
     try:
         source = inspect.getsource(model)
-    except (OSError, TypeError):
+    except OSError, TypeError:
         return []
     (definition,) = ast.parse(textwrap.dedent(source)).body
     assert isinstance(definition, ast.ClassDef)

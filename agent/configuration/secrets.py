@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Hashable, Iterator, Mapping, Sequence
-from typing import TypeVar
 
 from pydantic import BaseModel, SecretStr
 
@@ -15,7 +14,6 @@ from agent.toolkit.security import masking
 from agent.toolkit.security.masking import MASK, is_secret_key, mask
 from agent.toolkit.security.secrets import current_secret
 
-T = TypeVar("T")
 _NAME_KEYS = frozenset({"user", "database", "host", "master"})
 _NAME_IN_DSN = re.compile(r"\b(?:user|dbname|host)=([\w.-]+)")
 
@@ -111,7 +109,7 @@ def entries_in(value: object, key: str = "") -> Iterator[tuple[str, object]]:
             yield from entries_in(child, name)
 
 
-def _keyed_items(items: Sequence[T], key: str) -> Iterator[tuple[str, T]]:
+def _keyed_items[T](items: Sequence[T], key: str) -> Iterator[tuple[str, T]]:
     """Yield each item with the key of its list. The key of a command's argument is the option before it, such as `--password`."""
     previous: object = None
     for item in items:

@@ -7,15 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from enum import StrEnum
-from typing import TypeVar
 
 from agent.coordination.coordinator import Committed, Coordinator, Refused, Snapshot
 from agent.decision.transaction import Transaction
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.instant import holder_elapsed_s
-
-T = TypeVar("T")
 
 
 class Request(StrEnum):
@@ -73,7 +70,7 @@ class MeasuredCoordinator:
     async def close(self) -> None:
         await self.inner.close()
 
-    async def _timed(self, request: Request, call: Awaitable[T]) -> T:
+    async def _timed[T](self, request: Request, call: Awaitable[T]) -> T:
         started = self._clock.now()
         outcome = RequestOutcome.UNKNOWN
         try:

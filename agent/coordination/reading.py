@@ -10,7 +10,6 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from operator import itemgetter
-from typing import TypeVar
 
 from agent.coordination.coordinator import Snapshot
 from agent.coordination.heartbeat import Heartbeat, decode_heartbeat
@@ -21,9 +20,6 @@ from agent.decision.operator.order import OpenOrder, Order
 from agent.decision.transaction import Entry
 from agent.decision.view import BootstrapConfirmation, Intent, LeaseView, MemberView, ReceiptView, VoteView
 from agent.toolkit.instant import Instant, observer_elapsed_s
-
-T = TypeVar("T")
-V = TypeVar("V")
 
 LONG_AGO_S = 3600.0
 """A heartbeat that already exists at this agent's first read is treated as this old."""
@@ -251,7 +247,7 @@ def _confirmation_view(node: str, index: int, value: ConsentValue) -> BootstrapC
     )
 
 
-def _parse_entries(
+def _parse_entries[T, V](
     diff: _SnapshotDiff, key_kind: str, last: Mapping[str, T], value_type: type[V], view_of: Callable[[str, int, V], T]
 ) -> dict[str, T]:
     """Decode all keys of one kind, such as votes, and return the result of `view_of` for each, by node name.

@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Mapping
-from typing import TypeVar
 
 from agent.coordination.coordinator import Committed, Coordinator, Refused, Snapshot
 from agent.decision.transaction import Transaction
 from agent.toolkit.errors import CoordinationError
-
-T = TypeVar("T")
 
 
 class ActiveSiteCoordinator:
@@ -52,7 +49,7 @@ class ActiveSiteCoordinator:
     async def close(self) -> None:
         """All groups share the sites' coordinators, so the agent closes them."""
 
-    async def _unless_moved(self, request: Awaitable[T]) -> T:
+    async def _unless_moved[T](self, request: Awaitable[T]) -> T:
         move_count = self.move_count
         result = await request
         if move_count != self.move_count:

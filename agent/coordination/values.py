@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Hashable
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import TypeVar, cast
+from typing import cast
 
 from agent.decision.lease import LeaseRecord, Position, UnreadableRecord, decode_record
 from agent.decision.view import Branch
@@ -16,8 +16,6 @@ from agent.toolkit.codec import CodecError, dumps, loads
 
 DECODE_CACHE_SIZE = 128
 """The number of decoded values that are cached. All are frozen, so they can be shared."""
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +44,7 @@ def encode(value: object) -> bytes:
     return dumps(value)
 
 
-def decode(kind: type[T], value: bytes) -> T | None:
+def decode[T](kind: type[T], value: bytes) -> T | None:
     """Decode a stored value. Return None if it is not a valid value of this type."""
     return cast("T | None", _decode_cached(cast("Hashable", kind), value))
 

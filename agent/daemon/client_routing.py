@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING
 
 from agent.configuration.discovery import discovery_of
 from agent.configuration.engine_section import instance_of
@@ -23,10 +22,8 @@ from agent.routing.vip_builder import addresses_to_reset
 from agent.routing.vip_connections import VipConnections
 from agent.toolkit.background_import import import_in_thread
 from agent.web.peers import ConnectionReceiver
-
-if TYPE_CHECKING:
-    from agent.coordination.peers.client import PeerClient
-    from agent.engines.redis.discovery.server import DiscoveryServer
+lazy from agent.coordination.peers.client import PeerClient
+lazy from agent.engines.redis.discovery.server import DiscoveryServer
 
 
 class ClientRouting:

@@ -23,6 +23,7 @@ from agent.configuration.loader import digest_of, parse, read_text
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.files import StorageError, replace_file
 from agent.toolkit.threads import in_thread
+lazy from agent.node.start_files import unusable_start_files
 
 log = structlog.get_logger()
 
@@ -52,8 +53,6 @@ def fallback_for(path: Path, environment: Mapping[str, str], node_option: str | 
     saved = _text_or_none(Path(copy)) if copy else None
     if not copy or saved is None or saved == _text_or_none(path):
         return None
-    from agent.node.start_files import unusable_start_files  # noqa: PLC0415 - an ordinary start does not need it
-
     try:
         configuration = parse(read_text(path), str(path), environment, skip_plugins=True)
         node = local_node_name(configuration, node_option, environment, socket.gethostname())

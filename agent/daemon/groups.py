@@ -7,7 +7,6 @@ import contextlib
 import importlib
 from collections.abc import Mapping
 from functools import partial
-from typing import TYPE_CHECKING
 
 import structlog
 
@@ -54,9 +53,10 @@ from agent.toolkit.reloading_files import watch_files
 from agent.toolkit.resolver import is_address
 from agent.toolkit.threads import OWNER
 from agent.toolkit.waiting import cancel_and_wait
-
-if TYPE_CHECKING:
-    from agent.engines.sentinel.loop import SentinelLoop
+lazy from agent.daemon.lost_names import LostNameProbe, probed_endpoints
+lazy from agent.engines.sentinel.loop import SentinelLoop
+lazy from agent.engines.sentinel.reporter import SentinelReporter
+lazy from agent.group.fences.remote_fence import RemoteFencer
 
 log = structlog.get_logger()
 
@@ -74,8 +74,6 @@ FIRST_RENEWAL_POLL_S = 0.01
 
 def build_remote_fencer(configuration: Configuration, fence: RemoteFence) -> Means:
     """Build the operator's remote fencing method, which stops a former primary on another host."""
-    from agent.group.fences.remote_fence import RemoteFencer  # noqa: PLC0415 - imported only when needed
-
     return RemoteFencer(fence, {name: node.address for name, node in configuration.nodes.items()})
 
 
@@ -102,8 +100,6 @@ def _with_lost_names(probe: LeaderProbe, parts: Parts, runtime_state: GroupRunti
     nodes = [parts.configuration.nodes[name] for name in runtime_state.group.members]
     if all(is_address(node.address) and is_address(host_and_port(node.api)[0]) for node in nodes):
         return probe
-    from agent.daemon.lost_names import LostNameProbe, probed_endpoints  # noqa: PLC0415 - only for such a group
-
     return LostNameProbe(probe, probed_endpoints(parts.configuration, runtime_state.group.name), runtime_state, parts.clock)
 
 
@@ -152,9 +148,6 @@ class Groups:
         parts.coordinators = {site: guarded[coordinator] for site, coordinator in parts.coordinators.items()}
 
     def _build_sentinel_group(self, spec: GroupSpec) -> SentinelLoop:
-        from agent.engines.sentinel.loop import SentinelLoop  # noqa: PLC0415 - only if there is such a group
-        from agent.engines.sentinel.reporter import SentinelReporter  # noqa: PLC0415 - only if there is such a group
-
         parts = self._parts
         name = spec.name
         node = parts.node
@@ -245,7 +238,7 @@ class Groups:
             await self._drop_interrupted(interrupted)
         for sentinel in parts.sentinel_groups.values():
             await sentinel.start()
-        await asyncio.gather(*map(self._await_first_renewal, parts.groups.values(), inherited_deadlines))
+        await asyncio.gather(*map(self._await_first_renewal, parts.groups.values(), inherited_deadlines, strict=True))
 
     async def _start_group(self, loop: GroupLoop) -> Instant | None:
         """Start a group's control loop, and return the deadline that the watchdog is counting down to, if any."""

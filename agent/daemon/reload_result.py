@@ -59,7 +59,7 @@ async def request_reload(state_dir: Path, now_wall_s: float) -> ReloadResult | N
 def _read_result(state_dir: Path) -> ReloadResult | None:
     try:
         return TypeAdapter(ReloadResult).validate_json((state_dir / FILE_NAME).read_bytes())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 
@@ -72,6 +72,6 @@ def _signal_agent(lock: Path) -> None:
             return
     except PermissionError:
         raise QuorateError("cannot signal the agent: permission denied. Run this command as the agent's user") from None
-    except (OSError, ValueError):
+    except OSError, ValueError:
         pass
     raise QuorateError(f"no agent is running here with the state directory {lock.parent}. Start or restart it")

@@ -6,7 +6,6 @@ import os
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING
 
 import agent
 from agent.coordination.health_report import UptimeQuery
@@ -57,11 +56,8 @@ from agent.reporting.verdict import with_verdict
 from agent.reporting.write_availability import WriteAvailability
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.traffic.service import Traffic
-
-if TYPE_CHECKING:
-    from agent.jobs.control import JobControl
-    from agent.traffic.split import TrafficSplit
-
+lazy from agent.jobs.control import JobControl
+lazy from agent.traffic.split import TrafficSplit
 
 COORDINATOR_TIMEOUT_S = 10.0
 """An agent is not ready if the coordinator has not responded for this long, or for three renew periods if that is longer."""

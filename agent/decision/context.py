@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping
 from dataclasses import replace
+from functools import cached_property
 from typing import Final, cast
 
 from agent.decision import failsafe, sites
@@ -18,7 +19,6 @@ from agent.decision.findings import Finding
 from agent.decision.group import Durability, FenceLayer, GroupSpec
 from agent.decision.lease import MAX_DEBTS, CountedVote, Debt, HeldLease, LeaseRecord, LeaseState, Override, is_expired, is_same_boot
 from agent.decision.memory import Memory
-from agent.decision.once import once
 from agent.decision.operator.order import Divergence, OpenOrder
 from agent.decision.replication import acknowledged, divergence, durability, held_replies, required
 from agent.decision.replication.durability import SyncPlan, SyncWait
@@ -96,7 +96,7 @@ class Context:
         other.__dict__.update((name, value) for name, value in self.__dict__.items() if name in MEMORY_INDEPENDENT_PROPERTIES)
         return other
 
-    @once
+    @cached_property
     def is_member(self) -> bool:
         """Return whether this node runs the service. A witness does not."""
         return self.view.node in self.group.members
@@ -107,12 +107,12 @@ class Context:
 
     # -------------------------------------------------------------- coordination
 
-    @once
+    @cached_property
     def is_coordinator_unreachable(self) -> bool:
         last_read_at = self.view.coordination.last_read_at
         return last_read_at is None or observer_elapsed_s(last_read_at, self.now) > UNREACHABLE_AFTER_PERIODS * self.group.renew_s
 
-    @once
+    @cached_property
     def needs_bootstrap(self) -> bool:
         """Return whether there is no lease and, according to this node's disk and the other members' last heartbeats, there never was one.
 
@@ -131,7 +131,7 @@ class Context:
 
     # -------------------------------------------------------------- this node's lease
 
-    @once
+    @cached_property
     def deadline(self) -> Instant | None:
         """Return the time until which this node may act as the leader: the lease's deadline, or the watchdog's if that is earlier."""
         lease_deadline = None if self.held_lease is None else self.held_lease.deadline
@@ -146,7 +146,7 @@ class Context:
             return lease_deadline.earlier(armed_deadline)
         return lease_deadline
 
-    @once
+    @cached_property
     def is_lease_paused(self) -> bool:
         """Return whether this node's lease is certainly paused, so that it does not expire for any node, including this one."""
         return self.held_lease is not None and self.held_lease.stays_paused
@@ -156,32 +156,32 @@ class Context:
         """Return whether the watchdog is paused, or the group does not require one."""
         return self.view.fences.paused or not self.is_fence_required(FenceLayer.WATCHDOG)
 
-    @once
+    @cached_property
     def is_before_deadline(self) -> bool:
         """Return whether this node's deadline is known and has not passed, regardless of any pause."""
         return self.deadline is not None and not has_passed(self.deadline, self.now)
 
-    @once
+    @cached_property
     def has_valid_lease(self) -> bool:
         """Return whether this node holds the lease, and the lease is either unexpired or paused."""
         return self.is_before_deadline or self.is_lease_paused
 
-    @once
+    @cached_property
     def is_past_deadline(self) -> bool:
         """Return whether this node held the lease and its deadline has passed."""
         return self.deadline is not None and not self.has_valid_lease
 
-    @once
+    @cached_property
     def is_holder_by_record(self) -> bool:
         return self.record is not None and self.record.holder == self.view.node and self.record.state is LeaseState.HELD
 
-    @once
+    @cached_property
     def is_led_by_other(self) -> bool:
         return self.record is not None and self.record.holder != self.view.node and self.record.state is LeaseState.HELD
 
     # -------------------------------------------------------------- failsafe acknowledgements
 
-    @once
+    @cached_property
     def has_active_promise(self) -> bool:
         """Return whether a failsafe acknowledgement that this node gave, or may have given, is still binding."""
         promise = self.view.promise
@@ -214,12 +214,12 @@ class Context:
 
     # -------------------------------------------------------------- the service
 
-    @once
+    @cached_property
     def may_be_writable(self) -> bool:
         """Return whether the local service accepts writes or might, which includes a promotion that is in progress."""
         return self.in_flight(PromoteService) or self.state not in (ServiceState.DOWN, ServiceState.STANDBY)
 
-    @once
+    @cached_property
     def last_fence(self) -> Outcome | None:
         """Return the outcome of the last fence, or of a later stop in which a sealed primary completed its shutdown.
 
@@ -246,7 +246,7 @@ class Context:
         outcome = self.last_fence if self.state is ServiceState.DOWN and self.is_fenced_since_crash else None
         return outcome.command if outcome is not None and isinstance(outcome.command, FenceService) else None
 
-    @once
+    @cached_property
     def demoted_for(self) -> str:
         """Return the successor for which this leader has demoted its primary in this epoch, or an empty string.
 
@@ -264,7 +264,7 @@ class Context:
     def is_fence_required(self, layer: FenceLayer) -> bool:
         return layer in self.group.required_fences
 
-    @once
+    @cached_property
     def missing_fences(self) -> tuple[str, ...]:
         """Return the required fencing layers that are not available on this node."""
         missing = self.group.required_fences - self.view.fences.available
@@ -289,12 +289,12 @@ class Context:
             return True
         return self.held_lease is not None and self.view.fences.kernel_epoch == self.held_lease.epoch
 
-    @once
+    @cached_property
     def data_loss(self) -> Loss | None:
         """Return what the leader's restarted service has lost, or None if it has lost nothing or already accepts writes."""
         return None if self.held_lease is None else self._data_loss_under(self.held_lease.record)
 
-    @once
+    @cached_property
     def outdated_data(self) -> str:
         """Return why the local data can never be promoted under the lease that this node holds or has released, or an empty string."""
         loss = self.data_loss
@@ -348,7 +348,7 @@ class Context:
         was_promoted = any(p.epoch >= last.epoch and not p.is_reserved for p in record.promotions)
         return None if was_promoted else last
 
-    @once
+    @cached_property
     def diverged(self) -> Divergence | None:
         """Return why the local data is kept read-only for an operator, or None if it is not."""
         if self.record is None or self.view.coordination.went_back or not self.is_member or not self.engine.has_data:
@@ -362,11 +362,11 @@ class Context:
             return False
         return divergence.may_be_held(self.view, self.record, self.engine, is_held=self.diverged is not None)
 
-    @once
+    @cached_property
     def recovery(self) -> OpenOrder | None:
         return self.view.recovery
 
-    @once
+    @cached_property
     def is_site_active(self) -> bool:
         """Return whether this site is known to be the active site, so that a member here may take the lease and be promoted."""
         return sites.is_active(self.view, self.now)
@@ -377,7 +377,7 @@ class Context:
     def was_released(self) -> bool:
         return self.record is not None and self.record.state is LeaseState.VACATED
 
-    @once
+    @cached_property
     def is_expired(self) -> bool:
         """Return whether the lease has expired, because it has not changed for takeover_wait by both clocks.
 
@@ -386,13 +386,13 @@ class Context:
         record = self.record
         return record is not None and not record.paused and not record.is_cleanly_released and self.has_takeover_wait_elapsed
 
-    @once
+    @cached_property
     def has_takeover_wait_elapsed(self) -> bool:
         """Return whether this node has seen no write of the lease for takeover_wait by both clocks, whatever the record contains."""
         observed_lease = self.view.lease.observed_lease
         return observed_lease is not None and is_expired(observed_lease, self.group.terms, self.now)
 
-    @once
+    @cached_property
     def down_votes(self) -> tuple[CountedVote, ...]:
         """Return the `down` votes that a takeover could count now."""
         return () if self.record is None else quorum.counted_votes(self.record, self.view, self.now)
@@ -408,7 +408,7 @@ class Context:
         highest_reported = (coordination.highest_reported_epoch, coordination.highest_reported_sequence)
         return coordination.went_back or (record is not None and highest_reported > (record.epoch, record.sequence))
 
-    @once
+    @cached_property
     def has_seen_other_voters(self) -> bool:
         """Return whether this node has heard from all other voters since it reconnected to the coordinator, or has waited long enough.
 
@@ -461,7 +461,7 @@ class Context:
     def has_quorum(self) -> bool:
         return self.record is not None and len(self.down_votes) >= self.record.votes_needed
 
-    @once
+    @cached_property
     def is_lease_free(self) -> bool:
         """Return whether a candidate may take the lease now.
 
@@ -473,7 +473,7 @@ class Context:
             return False
         return self.record.is_cleanly_released or (self.is_expired and (self.was_released or self.has_quorum)) or self.can_force_takeover
 
-    @once
+    @cached_property
     def lease_free_since(self) -> Instant | None:
         """Return the time at which this node first saw that the lease was free to take, or None if it has not."""
         observed_lease = self.view.lease.observed_lease
@@ -483,7 +483,7 @@ class Context:
 
     # -------------------------------------------------------------- forced takeover
 
-    @once
+    @cached_property
     def votes_against_leader(self) -> tuple[CountedVote, ...]:
         """Return the other voters' `down` votes against a leader that still holds the lease in the recorded epoch."""
         record = self.record
@@ -493,7 +493,7 @@ class Context:
             return ()
         return tuple(vote for vote in self.down_votes if vote.voter != record.holder)
 
-    @once
+    @cached_property
     def is_voted_out(self) -> bool:
         """Return whether a quorum reports the leader's service as unusable, whether or not its lease is being renewed."""
         return (
@@ -502,7 +502,7 @@ class Context:
             and len(self.votes_against_leader) >= quorum.votes_to_force(self.record)
         )
 
-    @once
+    @cached_property
     def active_cooldown(self) -> Cooldown | None:
         """Return the cooldown that suspends forced takeovers, or None. It prevents flapping and is not needed for safety."""
         return cooldown.active_cooldown(self.group, self.view.forced_epochs, self.now)
@@ -520,7 +520,7 @@ class Context:
         waits_s += [] if record is None else [record.longest_wait_s]
         return max(waits_s)
 
-    @once
+    @cached_property
     def can_force_takeover(self) -> bool:
         """Return whether the lease may be taken by force: its leader was voted out, still renews, and has not stepped down in time."""
         record = self.record
@@ -533,7 +533,7 @@ class Context:
 
     # -------------------------------------------------------------- previous leaders that are not known to be fenced
 
-    @once
+    @cached_property
     def debts(self) -> tuple[Debt, ...]:
         """Return the lease record's fencing waits for former leaders that have not confirmed that they are fenced.
 
@@ -546,7 +546,7 @@ class Context:
         stored_receipt = self.view.receipts.get(debt.node)
         return stored_receipt is not None and stored_receipt.receipt.ends_wait(debt)
 
-    @once
+    @cached_property
     def pending_debts(self) -> tuple[Debt, ...]:
         """Return the fencing waits that still keep this leader from promoting.
 
@@ -567,7 +567,7 @@ class Context:
         acquired_at = None if self.held_lease is None else self.held_lease.acquired_at
         return self.has_receipt(debt) or (acquired_at is not None and observer_elapsed_s(acquired_at, self.now) >= debt.wait_s)
 
-    @once
+    @cached_property
     def vetoes(self) -> tuple[Veto, ...]:
         """Return a veto for each former primary that still accepts writes, according to a voter.
 
@@ -582,7 +582,7 @@ class Context:
         watched = tuple(primary for primary in others if has_expired or primary != holder)
         return veto.vetoes(record, watched, self.view.members, self.group.renew_s, self.now)
 
-    @once
+    @cached_property
     def is_vetoed(self) -> bool:
         """Return whether a takeover or promotion would be possible now, if a former primary were not seen to accept writes."""
         if not self.vetoes or self.record is None or self.view.coordination.went_back or self.is_coordinator_unreachable:
@@ -600,7 +600,7 @@ class Context:
         """
         return self.record is not None and quorum.may_lease_be_extended(self.record, self.view, self.now)
 
-    @once
+    @cached_property
     def debts_to_confirm(self) -> tuple[Debt, ...]:
         """Return the fencing waits in the lease record for which this node still has to confirm that it is fenced.
 
@@ -633,18 +633,18 @@ class Context:
         is_fenced = since is not None and outcome is not None and outcome.ok and observer_elapsed_s(since, outcome.ended_at) >= 0
         return is_fenced and not self.may_be_writable and not self.is_busy(Resource.SERVICE)
 
-    @once
+    @cached_property
     def lease_unchanged_s(self) -> float:
         """Return for how long this node has seen no change of the lease."""
         observed_lease = self.view.lease.observed_lease
         return 0.0 if observed_lease is None else observer_elapsed_s(observed_lease.since, self.now)
 
-    @once
+    @cached_property
     def ranking(self) -> Ranking:
         assert self.record is not None
         return candidate.rank(self.group, self.record, self.view.members, self.engine, self.now)
 
-    @once
+    @cached_property
     def forecast_ranking(self) -> Ranking:
         """Return the ranking of the members that could take over if the leader released the lease now."""
         assert self.record is not None
@@ -677,12 +677,12 @@ class Context:
         fit_candidates = (name for name in self.forecast_ranking.order if name not in self.unfit)
         return candidacy is not None and any(self.group.members[name].priority > candidacy.priority for name in fit_candidates)
 
-    @once
+    @cached_property
     def unfit(self) -> Mapping[str, Finding]:
         """Return the members that would fail as the leader, each with the precondition that shows it."""
         return fitness.unfit_members(self.view.members, self.group.renew_s, self.now)
 
-    @once
+    @cached_property
     def awaits_tests(self) -> bool:
         """Return whether this leader's switchover or shutdown is waiting for the nodes to test its successor."""
         intent = self.view.intent(IntentKind.SWITCHOVER)
@@ -701,7 +701,7 @@ class Context:
         """Return the last heartbeat of the node that the lease record names as the leader, or None if there is none."""
         return None if self.record is None else self.view.members.get(self.record.holder)
 
-    @once
+    @cached_property
     def rejoin_step(self) -> RejoinStep:
         if self.record is None or self.leader is None or not quorum.is_fresh(self.leader, self.group.renew_s, self.now):
             return RejoinStep.WAIT
@@ -709,12 +709,12 @@ class Context:
 
     # -------------------------------------------------------------- durability, operator requests and commands
 
-    @once
+    @cached_property
     def is_sync(self) -> bool:
         """Return whether the local service, as the primary, is to wait for a standby."""
         return held_replies.is_sync(self.view, self.record if self.held_lease is None else self.held_lease.record, self.engine)
 
-    @once
+    @cached_property
     def sync_plan(self) -> SyncPlan:
         """Return the leader's next change to synchronous replication.
 
@@ -743,7 +743,7 @@ class Context:
         """Return whether a switchover is pending, or the service is being stopped for any reason."""
         return self.view.intent(IntentKind.SWITCHOVER) is not None or self.in_flight(StopService)
 
-    @once
+    @cached_property
     def target_awaiting_sync(self) -> str | None:
         """Return the target of a requested switchover if it is streaming but not yet in the sync set, and otherwise None.
 
@@ -757,7 +757,7 @@ class Context:
             return None
         return intent.node if candidate.needs_only_sync_set(intent.node, self.forecast_ranking, self.view.service.replicas) else None
 
-    @once
+    @cached_property
     def sync_wait(self) -> SyncWait | None:
         """Return the unresponsive standbys that this leader's commits wait for, or None if commits are not blocked."""
         if self.held_lease is None or self.state is not ServiceState.PRIMARY:
@@ -765,7 +765,7 @@ class Context:
         group = durability.with_delayed_as_nosync(self.group, self.view.members)
         return durability.sync_wait(group, self.held_lease.record, self.view.service, self.memory.sync_missing_since)
 
-    @once
+    @cached_property
     def pause_intent(self) -> Intent | None:
         """Return the newest pending pause or resume request, which supersedes the others, or None if it has timed out."""
         if not self.view.intents:

@@ -8,6 +8,7 @@ in the simulator and in a replay.
 from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 
 from agent.decision import forecast, records, rules, safeguards, sites, suspension, timers
 from agent.decision.command import Command, Resource
@@ -17,7 +18,6 @@ from agent.decision.election import recent_positions
 from agent.decision.engine_contract import Engine
 from agent.decision.forecast import FailoverForecast
 from agent.decision.memory import Memory
-from agent.decision.once import once
 from agent.decision.replication import required
 from agent.decision.replication.durability import UNRESPONSIVE_STATES, SyncWait, unresponsive_since
 from agent.decision.routing import stale_clients
@@ -44,7 +44,7 @@ class Decision:
     sync_wait: SyncWait | None
     context: Context = field(repr=False, compare=False)
 
-    @once
+    @cached_property
     def forecast(self) -> FailoverForecast:
         """Return what a failover would do now. It is computed on demand, because most decisions are never reported."""
         return forecast.failover_forecast(self.context)

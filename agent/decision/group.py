@@ -6,10 +6,10 @@ import hashlib
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from enum import StrEnum
+from functools import cached_property
 
 from agent.decision.command import HookRole
 from agent.decision.lease import Terms
-from agent.decision.once import once
 
 
 class Durability(StrEnum):
@@ -127,7 +127,7 @@ class GroupSpec:
     holds_lost_writes: bool = False
     """Whether a member with writes that the leader lacks is kept, unless the lease record proves that none of them was acknowledged."""
 
-    @once
+    @cached_property
     def shared_settings(self) -> str:
         """Return a summary of the settings that all members must agree on: the engine, the durability and the voters.
 
@@ -138,12 +138,12 @@ class GroupSpec:
         durability = redis_durability if self.engine == "redis" else self.durability
         return f"{self.engine}/{durability.value}/{len(self.voters)} voters/{voters_digest}"
 
-    @once
+    @cached_property
     def nodes(self) -> tuple[str, ...]:
         """The members and witnesses, sorted."""
         return tuple(sorted({*self.members, *self.witnesses}))
 
-    @once
+    @cached_property
     def voters(self) -> tuple[str, ...]:
         """The nodes that vote, sorted. Those of a standby site do not."""
         return tuple(node for node in self.nodes if self.active_site in (None, self.site_of(node)))

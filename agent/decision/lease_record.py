@@ -320,7 +320,7 @@ def is_of_a_newer_version(value: bytes) -> bool:
     """Return whether an unreadable value is a record from a newer agent, as opposed to corrupt data."""
     try:
         return _integer(json.loads(value)["protocol"]) > NEWEST_VERSION
-    except (KeyError, TypeError, ValueError, RecursionError):
+    except KeyError, TypeError, ValueError, RecursionError:
         return False
 
 

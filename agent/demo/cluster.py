@@ -94,12 +94,12 @@ class Cluster:
         secrets = self.directory / "secrets"
         secrets.mkdir(mode=0o700)
         for role, password in PASSWORDS.items():
-            (secrets / role).write_text(password + "\n", encoding="utf-8")
+            (secrets / role).write_text(password + "\n")
             (secrets / role).chmod(0o600)
         self._write_file()
 
     def _write_file(self) -> None:
-        self.config_file.write_text(yaml.safe_dump(self._configuration(self.directory / "secrets"), sort_keys=False), encoding="utf-8")
+        self.config_file.write_text(yaml.safe_dump(self._configuration(self.directory / "secrets"), sort_keys=False))
 
     def _configuration(self, secrets: Path) -> dict[str, object]:
         return {
@@ -229,5 +229,5 @@ def _message_of(line: str) -> str:
     try:
         record = json.loads(line)
         return str(record.get("reason") or record.get("sentence") or record["event"])
-    except (ValueError, AttributeError, KeyError):
+    except ValueError, AttributeError, KeyError:
         return line

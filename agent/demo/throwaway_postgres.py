@@ -151,7 +151,7 @@ def _require_control_of(user: str) -> None:
         require_access(pwd.getpwnam(user).pw_uid)
     except NoProcessAccess as error:
         raise PostgresFailed(str(error)) from None
-    except (OSError, KeyError):
+    except OSError, KeyError:
         raise PostgresFailed(
             f"Postgres refuses to run as root, and root cannot become the user {user} here. Run this as an ordinary user, or grant "
             "CAP_SETUID and CAP_SETGID"
@@ -261,8 +261,8 @@ class PostgresServer:
         """Write standby.signal and primary_conninfo. The server must be stopped."""
         conninfo = f"{other.dsn('replicator', database=None)} application_name={name or self.directory.name}"
         auto = self.data_dir / "postgresql.auto.conf"
-        other_lines = [line for line in auto.read_text(encoding="utf-8").splitlines() if not line.startswith("primary_conninfo")]
-        auto.write_text("\n".join([*other_lines, f"primary_conninfo = '{conninfo}'"]) + "\n", encoding="utf-8")
+        other_lines = [line for line in auto.read_text().splitlines() if not line.startswith("primary_conninfo")]
+        auto.write_text("\n".join([*other_lines, f"primary_conninfo = '{conninfo}'"]) + "\n")
         signal_file = self.data_dir / "standby.signal"
         signal_file.touch()
         chown_to_os_user(signal_file)
@@ -282,7 +282,7 @@ class PostgresServer:
         self._write(self.config_dir / "pg_ident.conf", "")
 
     def _write(self, path: Path, text: str) -> None:
-        path.write_text(text, encoding="utf-8")
+        path.write_text(text)
         chown_to_os_user(path)
 
     def single_user(self, *statements: str) -> None:
@@ -357,12 +357,12 @@ class PostgresServer:
         """Return the postmaster's pid, or None if it is not running."""
         try:
             pid = self._recorded_pid()
-        except (OSError, ValueError, IndexError):
+        except OSError, ValueError, IndexError:
             return None
         return pid if _runs_in(pid, self.data_dir) else None
 
     def _recorded_pid(self) -> int:
-        return int((self.data_dir / "postmaster.pid").read_text(encoding="utf-8").splitlines()[0])
+        return int((self.data_dir / "postmaster.pid").read_text().splitlines()[0])
 
     def _zombie_pid(self) -> int | None:
         """Return the pid in postmaster.pid if that process is exiting, or is dead but not yet reaped. Otherwise return None."""
@@ -388,7 +388,7 @@ class PostgresServer:
 
     def log(self) -> str:
         """Return the server's log so far."""
-        return self.log_file.read_text(encoding="utf-8", errors="replace") if self.log_file.exists() else ""
+        return self.log_file.read_text(errors="replace") if self.log_file.exists() else ""
 
     def run(
         self,
@@ -429,8 +429,8 @@ class PostgresServer:
     def _free_shared_memory(self) -> None:
         """Remove the SysV segment named in line 7 of postmaster.pid, if a segment with that key and id still exists."""
         with contextlib.suppress(OSError, ValueError, IndexError):
-            key, segment_id = (self.data_dir / "postmaster.pid").read_text(encoding="utf-8").splitlines()[6].split()
-            rows = [line.split() for line in Path("/proc/sysvipc/shm").read_text(encoding="utf-8").splitlines()[1:]]
+            key, segment_id = (self.data_dir / "postmaster.pid").read_text().splitlines()[6].split()
+            rows = [line.split() for line in Path("/proc/sysvipc/shm").read_text().splitlines()[1:]]
             exists = any(row[1] == segment_id and int(row[0]) & 0xFFFFFFFF == int(key) & 0xFFFFFFFF for row in rows)
             if exists and ctypes.CDLL(None).shmctl(int(segment_id), 0, None) != 0:  # in a container, only its owner may remove it
                 subprocess.run(["/usr/bin/ipcrm", "-m", segment_id], check=False, capture_output=True, timeout=30, **_as_os_user())

@@ -82,7 +82,7 @@ def parse_step_event(node: str, line: bytes) -> StepEvent | None:
         event = json.loads(line[5:])
         step = STEP_OF_EVENT.get(str(event["kind"]))
         return None if step is None else StepEvent(step, node, float(event["fields"]["boot_s"]), str(event["sentence"]))
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return None
 
 

@@ -10,6 +10,8 @@ from urllib.parse import urlsplit
 from agent.configuration.model import Configuration
 from agent.configuration.references.remediation_references import node_aliases
 from agent.toolkit.system.mounts import file_server
+lazy from actions.postgres.pgbackrest_config import read_config
+lazy from agent.engines.postgres.backups import stanza_of
 
 
 def repository_sites(configuration: Configuration, group: str, node: str) -> dict[int, str | None]:
@@ -47,9 +49,6 @@ def pgbackrest_host(options: Mapping[str, str], number: int, directory: Path | N
 
 
 def _pgbackrest_hosts(configuration: Configuration, group: str, node: str) -> dict[int, str | None]:
-    from actions.postgres.pgbackrest_config import read_config  # noqa: PLC0415 - only for this engine
-    from agent.engines.postgres.backups import stanza_of  # noqa: PLC0415 - only for this engine
-
     stanza = stanza_of(configuration, group, node)
     config = read_config(stanza.config, stanza.name)
     return {number: pgbackrest_host(config.options("backup"), number, config.directory(number)) for number in config.repository_numbers()}

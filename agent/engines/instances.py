@@ -5,14 +5,11 @@ from __future__ import annotations
 import os
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TypeVar
 
 from actions.base import ActionError
 from actions.instance import Login
 from agent.configuration.secrets import read_login
 from agent.configuration.sections.instances import Login as LoginSection
-
-UpstreamT = TypeVar("UpstreamT")
 
 
 def log_of(directory: Path) -> Path:
@@ -28,7 +25,7 @@ def login_of(section: LoginSection) -> Login:
     return Login(section.user, lambda: read_login(section)[1])
 
 
-def upstream_of(upstreams: Mapping[str, UpstreamT], leader: str) -> UpstreamT:
+def upstream_of[UpstreamT](upstreams: Mapping[str, UpstreamT], leader: str) -> UpstreamT:
     """Return the leader's server. Raises ActionError if it is not in this node's configuration."""
     if leader not in upstreams:
         raise ActionError(

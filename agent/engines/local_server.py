@@ -7,7 +7,7 @@ import signal
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from actions.base import ActionError
 from actions.instance import Instance
@@ -26,8 +26,6 @@ MIN_DISK_TIMEOUT_S = 2.0
 
 STALLED = "the file system of the service does not respond"
 
-T = TypeVar("T")
-
 
 class DiskStalled(ActionError):
     """A read of the service's files has been waiting for `stalled_s`."""
@@ -45,7 +43,7 @@ class DiskPoll:
         self._lock = asyncio.Lock()
         self._overdue: tuple[asyncio.Future[Any], Instant] | None = None
 
-    async def read(self, start: Callable[[], Awaitable[T]], timeout_s: float = 0.0) -> T:
+    async def read[T](self, start: Callable[[], Awaitable[T]], timeout_s: float = 0.0) -> T:
         """Return the result of a read that began after this call. Raises DiskStalled."""
         async with self._lock:
             if self._overdue is None or self._overdue[0].done():
@@ -115,7 +113,7 @@ class LocalServer:
         self._was_visible = self.main is not None or (self._was_visible and processes.oldest_s is not None)
         return processes
 
-    async def call(self, function: Callable[[], T], timeout_s: float) -> T:
+    async def call[T](self, function: Callable[[], T], timeout_s: float) -> T:
         """Make a blocking call that needs only /proc and what the kernel has cached, even while other files hang. Raises DiskStalled."""
         return await self._poll.read(partial(in_thread, function), timeout_s)
 

@@ -10,6 +10,13 @@ from dataclasses import dataclass
 
 from agent.configuration.model import Configuration
 from agent.engines.contract import LeaderProbe, Service
+lazy from agent.engines.postgres.adapter import postgres_service
+lazy from agent.engines.postgres.leave import hand_back
+lazy from agent.engines.postgres.probe import PostgresProbe
+lazy from agent.engines.redis.builder import redis_service
+lazy from agent.engines.redis.probe import RedisProbe
+lazy from agent.engines.service.adapter import plain_service
+lazy from agent.engines.service.probe import ServiceProbe
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,24 +32,14 @@ class EngineParts:
 
 
 def _postgres() -> EngineParts:
-    from agent.engines.postgres.adapter import postgres_service  # noqa: PLC0415 - import psycopg only if there is a Postgres group
-    from agent.engines.postgres.leave import hand_back  # noqa: PLC0415 - loaded on demand
-    from agent.engines.postgres.probe import PostgresProbe  # noqa: PLC0415 - loaded on demand
-
     return EngineParts(postgres_service, PostgresProbe, hand_back)
 
 
 def _redis() -> EngineParts:
-    from agent.engines.redis.builder import redis_service  # noqa: PLC0415 - loaded on demand
-    from agent.engines.redis.probe import RedisProbe  # noqa: PLC0415 - loaded on demand
-
     return EngineParts(redis_service, RedisProbe)
 
 
 def _service() -> EngineParts:
-    from agent.engines.service.adapter import plain_service  # noqa: PLC0415 - loaded on demand
-    from agent.engines.service.probe import ServiceProbe  # noqa: PLC0415 - loaded on demand
-
     return EngineParts(plain_service, ServiceProbe)
 
 

@@ -6,7 +6,7 @@ import contextlib
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Protocol, cast
+from typing import Protocol, cast
 
 from actions.base import ActionTooLate, CancellableWait, Guard
 from agent.coordination.coordinator import Coordinator
@@ -30,9 +30,7 @@ from agent.toolkit.errors import CoordinationRefused, WatchdogError
 from agent.toolkit.files import StorageError
 from agent.toolkit.instant import Instant, has_passed
 from agent.watchdog.deadline import TargetKind
-
-if TYPE_CHECKING:
-    from agent.coordination.two_sites import ActiveSiteCoordinator
+lazy from agent.coordination.two_sites import ActiveSiteCoordinator
 
 
 async def _no_refresh() -> None:

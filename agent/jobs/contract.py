@@ -7,7 +7,7 @@ from collections.abc import Callable
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from pathlib import Path
-from typing import ClassVar, Generic, Protocol, TypeVar
+from typing import ClassVar, Protocol
 
 from pydantic import BaseModel
 
@@ -18,9 +18,6 @@ from agent.jobs.record import Job, Step
 from agent.operations.groups import LocalRequest
 from agent.reporting.job_status import JobOutcome
 from agent.toolkit.errors import QuorateError, RequestRefused
-
-P = TypeVar("P", bound=BaseModel)
-R = TypeVar("R")
 
 
 class JobFailed(QuorateError):
@@ -52,7 +49,7 @@ class JobUndecided(JobFailed):
 
 
 @dataclass(frozen=True, slots=True)
-class Plan(Generic[R]):
+class Plan[R]:
     """The steps of a job, which are fixed at its start."""
 
     steps: tuple[Step, ...]
@@ -73,7 +70,7 @@ class Plan(Generic[R]):
     """The job continues when its group moves to a site with another coordinator. Other jobs are then aborted."""
 
 
-class JobContext(Protocol[R]):
+class JobContext[R](Protocol):
     """The interface through which a step reads and updates its job.
 
     A step is cancelled on an abort, when its time limit expires, and when its agent loses ownership of the job or stops.
@@ -132,7 +129,7 @@ class JobContext(Protocol[R]):
         """Register a process, so that it and its process group are killed when the job ends or the agent stops or restarts."""
 
 
-class JobKind(ABC, Generic[P, R]):
+class JobKind[P: BaseModel, R](ABC):
     """A kind of job, for one job on one node. Each step is a method `async def NAME(self, context: JobContext[R]) -> None`.
 
     `P` validates the parameters of a request. `R` is a frozen dataclass that `agent.toolkit.codec` can store.

@@ -24,10 +24,10 @@ from agent.jobs.store import JobStore, Slot
 from agent.jobs.stores import JobStores
 from agent.reporting.events import EventLog
 from agent.reporting.job_status import JobList, JobOutcome, JobPlanStatus, JobRequest, JobStatus
-from agent.toolkit.background_import import import_in_thread
 from agent.toolkit.codec import to_json
 from agent.toolkit.errors import CoordinationError, QuorateError
 from agent.toolkit.text import clean
+from agent.toolkit.threads import in_thread
 
 PLAN_TIMEOUT_S = 6.0
 WRITE_ATTEMPTS = 8
@@ -39,11 +39,10 @@ async def load_kind(host: Host, subject: str, name: str, parameters: Mapping[str
     if not host.has_subject(subject):
         raise JobRefused(f"{host.node} is neither a member nor a witness of {subject}")
     engine = TRAFFIC if subject in host.splits else host.configuration.groups[subject].engine
-    module, _, attribute = KINDS.get((name, engine), "").partition(":")
-    if not module:
+    if (name, engine) not in KINDS:
         description = "a traffic split" if engine == TRAFFIC else f"a group with the engine {engine}"
         raise JobRefused(f"{description} has no job of the kind {name}")
-    kind: type[JobKind[Any, Any]] = getattr(await import_in_thread(module), attribute)
+    kind = await in_thread(KINDS[name, engine])
     try:
         return kind(host, subject, kind.parameters_type.model_validate(dict(parameters)))
     except ValidationError as error:
@@ -89,7 +88,7 @@ class JobControl:
         try:
             async with asyncio.timeout(PLAN_TIMEOUT_S):
                 plan = await kind.plan(is_scheduled=slot is not None)
-        except (JobRefused, CoordinationError):
+        except JobRefused, CoordinationError:
             raise
         except (QuorateError, ActionError, OSError) as error:
             raise JobRefused(str(error) or f"planning took more than {PLAN_TIMEOUT_S:.0f} s") from error

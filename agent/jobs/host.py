@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from agent.configuration.model import Configuration
 from agent.coordination.coordinator import Coordinator
@@ -16,9 +15,7 @@ from agent.reporting.events import EventLog
 from agent.reporting.status import GroupStatus, StatusDocument
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import Instant, has_passed
-
-if TYPE_CHECKING:
-    from agent.traffic.split import TrafficSplit
+lazy from agent.traffic.split import TrafficSplit
 
 
 @dataclass(slots=True)

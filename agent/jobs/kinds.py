@@ -2,40 +2,56 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from typing import Any
+
+lazy from agent.jobs.backups.postgres import PostgresBackup
+lazy from agent.jobs.backups.redis import RedisBackup
+lazy from agent.jobs.contract import JobKind
+lazy from agent.jobs.drills.failover import KillDrill, SwitchoverDrill
+lazy from agent.jobs.drills.rehearsal import Rehearsal
+lazy from agent.jobs.drills.site import SiteDrill
+lazy from agent.jobs.restart import Restart
+lazy from agent.jobs.restores.postgres import PostgresRestore
+lazy from agent.jobs.restores.postgres_drill import PostgresRestoreDrill
+lazy from agent.jobs.restores.postgres_dump import PostgresDump
+lazy from agent.jobs.restores.redis import RedisRestore
+lazy from agent.jobs.restores.redis_drill import RedisRestoreDrill
+lazy from agent.jobs.rolling_restart import RollingRestart
+lazy from agent.jobs.rollouts.job import Rollout
 
 TRAFFIC = "traffic"
 """Used instead of an engine name for the jobs of a traffic split."""
-KINDS: Mapping[tuple[str, str], str] = {
-    ("restart", "postgres"): "agent.jobs.restart:Restart",
-    ("restart", "redis"): "agent.jobs.restart:Restart",
-    ("restart", "service"): "agent.jobs.restart:Restart",
-    ("rolling-restart", "postgres"): "agent.jobs.rolling_restart:RollingRestart",
-    ("rolling-restart", "redis"): "agent.jobs.rolling_restart:RollingRestart",
-    ("rollout", TRAFFIC): "agent.jobs.rollouts.job:Rollout",
+KINDS: Mapping[tuple[str, str], Callable[[], type[JobKind[Any, Any]]]] = {
+    ("restart", "postgres"): lambda: Restart,
+    ("restart", "redis"): lambda: Restart,
+    ("restart", "service"): lambda: Restart,
+    ("rolling-restart", "postgres"): lambda: RollingRestart,
+    ("rolling-restart", "redis"): lambda: RollingRestart,
+    ("rollout", TRAFFIC): lambda: Rollout,
     # Backups
-    ("backup", "postgres"): "agent.jobs.backups.postgres:PostgresBackup",
+    ("backup", "postgres"): lambda: PostgresBackup,
     # Restores
-    ("restore", "postgres"): "agent.jobs.restores.postgres:PostgresRestore",
-    ("dump", "postgres"): "agent.jobs.restores.postgres_dump:PostgresDump",
-    ("restore-drill", "postgres"): "agent.jobs.restores.postgres_drill:PostgresRestoreDrill",
+    ("restore", "postgres"): lambda: PostgresRestore,
+    ("dump", "postgres"): lambda: PostgresDump,
+    ("restore-drill", "postgres"): lambda: PostgresRestoreDrill,
     # Failover drills
-    ("switchover-drill", "postgres"): "agent.jobs.drills.failover:SwitchoverDrill",
-    ("switchover-drill", "redis"): "agent.jobs.drills.failover:SwitchoverDrill",
-    ("switchover-drill", "service"): "agent.jobs.drills.failover:SwitchoverDrill",
-    ("switchover-drill", "sentinel"): "agent.jobs.drills.failover:SwitchoverDrill",
-    ("kill-drill", "postgres"): "agent.jobs.drills.failover:KillDrill",
-    ("kill-drill", "redis"): "agent.jobs.drills.failover:KillDrill",
-    ("kill-drill", "service"): "agent.jobs.drills.failover:KillDrill",
-    ("site-drill", "postgres"): "agent.jobs.drills.site:SiteDrill",
-    ("site-drill", "redis"): "agent.jobs.drills.site:SiteDrill",
-    ("site-drill", "service"): "agent.jobs.drills.site:SiteDrill",
-    ("rehearsal-drill", "postgres"): "agent.jobs.drills.rehearsal:Rehearsal",
-    ("rehearsal-drill", "redis"): "agent.jobs.drills.rehearsal:Rehearsal",
-    ("rehearsal-drill", "service"): "agent.jobs.drills.rehearsal:Rehearsal",
+    ("switchover-drill", "postgres"): lambda: SwitchoverDrill,
+    ("switchover-drill", "redis"): lambda: SwitchoverDrill,
+    ("switchover-drill", "service"): lambda: SwitchoverDrill,
+    ("switchover-drill", "sentinel"): lambda: SwitchoverDrill,
+    ("kill-drill", "postgres"): lambda: KillDrill,
+    ("kill-drill", "redis"): lambda: KillDrill,
+    ("kill-drill", "service"): lambda: KillDrill,
+    ("site-drill", "postgres"): lambda: SiteDrill,
+    ("site-drill", "redis"): lambda: SiteDrill,
+    ("site-drill", "service"): lambda: SiteDrill,
+    ("rehearsal-drill", "postgres"): lambda: Rehearsal,
+    ("rehearsal-drill", "redis"): lambda: Rehearsal,
+    ("rehearsal-drill", "service"): lambda: Rehearsal,
     # Redis
-    ("backup", "redis"): "agent.jobs.backups.redis:RedisBackup",
-    ("restore", "redis"): "agent.jobs.restores.redis:RedisRestore",
-    ("restore-drill", "redis"): "agent.jobs.restores.redis_drill:RedisRestoreDrill",
+    ("backup", "redis"): lambda: RedisBackup,
+    ("restore", "redis"): lambda: RedisRestore,
+    ("restore-drill", "redis"): lambda: RedisRestoreDrill,
 }
-"""Maps a kind's name and an engine to the class that implements the job."""
+"""Maps a kind's name and an engine to a function that imports the class that implements the job, so call it in a thread."""

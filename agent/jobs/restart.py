@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
-from typing import TypeVar, cast
+from typing import cast
 
 from actions.base import ActionError
 from agent.configuration.section import Name, Section
@@ -64,11 +64,7 @@ class RestartResults:
     intent: KeySegment = ""
 
 
-P = TypeVar("P", bound=SharedParameters)
-R = TypeVar("R", bound=RestartResults)
-
-
-class RestartSteps(JobKind[P, R]):
+class RestartSteps[P: SharedParameters, R: RestartResults](JobKind[P, R]):
     """The steps that this job shares with the rolling restart."""
 
     async def switch_over(self, context: JobContext[R]) -> None:

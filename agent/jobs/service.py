@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-from typing import TYPE_CHECKING
 
 from agent.configuration.model import Configuration
 from agent.jobs.host import Host
@@ -12,11 +11,9 @@ from agent.reporting.backup_status import BackupStatus
 from agent.reporting.job_status import JobsStatus
 from agent.toolkit.background_import import import_in_thread
 from agent.toolkit.threads import in_thread
-
-if TYPE_CHECKING:
-    from agent.jobs.backups.check import BackupCheck
-    from agent.jobs.control import JobControl
-    from agent.jobs.runner import JobRunner
+lazy from agent.jobs.backups.check import BackupCheck
+lazy from agent.jobs.control import JobControl
+lazy from agent.jobs.runner import JobRunner
 
 
 class Jobs:

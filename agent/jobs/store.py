@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from typing import TypeVar
 
 from agent.coordination.coordinator import Committed, Coordinator, Snapshot
 from agent.coordination.job_marker import JobMarker, marker_key
@@ -16,8 +15,6 @@ from agent.jobs.record import Job, Summary
 from agent.jobs.rules import with_report, with_slot
 from agent.toolkit.codec import CodecError, dumps, loads
 from agent.toolkit.threads import in_thread
-
-T = TypeVar("T")
 
 OPEN_PREFIX = "_jobs/open/"
 SUMMARIES_PREFIX = "_jobs/summaries/"
@@ -62,7 +59,7 @@ class Slot:
         return with_slot(self.stored.summary, self.schedule, self.wall_s)
 
 
-def _decode(kind: type[T], entry: Entry | None) -> T | None:
+def _decode[T](kind: type[T], entry: Entry | None) -> T | None:
     try:
         return None if entry is None else loads(kind, entry.value)
     except CodecError:

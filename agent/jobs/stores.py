@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
-from typing import TypeVar
 
 from agent.decision import sites
 from agent.jobs.host import Host
@@ -15,8 +14,6 @@ from agent.jobs.record import Job, Summary
 from agent.jobs.rules import merged_summaries
 from agent.jobs.store import JobStore
 from agent.toolkit.errors import CoordinationError
-
-T = TypeVar("T")
 
 
 class JobStores:
@@ -58,7 +55,7 @@ class JobStores:
                 reachable_sites.add(view.standby_site.name)
         return tuple(store for site, store in self._by_site.items() if site in reachable_sites) or self.all
 
-    async def read(self, request: Callable[[JobStore], Awaitable[T]]) -> list[T]:
+    async def read[T](self, request: Callable[[JobStore], Awaitable[T]]) -> list[T]:
         """Send the request to each reachable store and return the results. Raise CoordinationError if no store responds."""
         errors: list[CoordinationError] = []
 

@@ -115,7 +115,7 @@ def recover_workspaces(directory: Path) -> dict[str, Workspace]:
     for path in directory.glob("*.json"):
         try:
             leftovers = loads(Leftovers, path.read_bytes())
-        except (OSError, CodecError):
+        except OSError, CodecError:
             leftovers = Leftovers()
         workspaces[path.stem] = Workspace(path, leftovers)
         workspaces[path.stem].kill_processes()

@@ -17,6 +17,7 @@ from agent.configuration.sections.remediations import Alerts
 from agent.policies.matchers import Matcher
 from agent.toolkit.clients.http_response import BODY_LIMIT_BYTES
 from agent.toolkit.text import size_text
+lazy from actions.http_exchange import Request, exchange, read_headers
 
 TIMEOUT_S = 3.0
 """For all queries to one Alertmanager."""
@@ -91,8 +92,6 @@ def _pattern(matcher: Matcher) -> str:
 
 async def _query_alertmanager(settings: Alerts, url: str, queries: Iterable[str]) -> list[OpenAlerts] | str:
     """Return the result of every query, or an error message if one of them failed."""
-    from actions.http_exchange import Request, exchange, read_headers  # noqa: PLC0415 - only with remediations
-
     name = f"Alertmanager at {url}"
     results = []
     try:
@@ -120,7 +119,7 @@ def parse_alerts(text: str) -> OpenAlerts | None:
     try:
         payload = json.loads(text)
         alerts = [(alert["status"]["state"], {str(name): str(value) for name, value in alert["labels"].items()}) for alert in payload]
-    except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
+    except ValueError, KeyError, TypeError, AttributeError, RecursionError:
         return None
     if not isinstance(payload, list):
         return None

@@ -6,7 +6,7 @@ import base64
 import zlib
 from collections.abc import Callable
 from functools import cache
-from typing import Any, TypeVar
+from typing import Any
 
 from pydantic import TypeAdapter
 
@@ -16,13 +16,11 @@ MAX_STORED_BYTES = 192 << 10
 MAX_UNPACKED_BYTES = 8 << 20
 MAX_SHORTENINGS = 64
 
-T = TypeVar("T")
-
 
 _adapter: Callable[[Any], TypeAdapter[Any]] = cache(TypeAdapter)
 
 
-def pack(value: T, shortened: Callable[[T], T]) -> bytes:
+def pack[T](value: T, shortened: Callable[[T], T]) -> bytes:
     """Encode the value, after shortening it until it fits."""
     for _ in range(MAX_SHORTENINGS):
         text = _adapter(type(value)).dump_json(value)
@@ -33,10 +31,10 @@ def pack(value: T, shortened: Callable[[T], T]) -> bytes:
     return packed
 
 
-def unpack(kind: type[T], packed: bytes) -> T | None:
+def unpack[T](kind: type[T], packed: bytes) -> T | None:
     """Decode a value, or return None if it is unreadable."""
     try:
         value: T = validate_json(_adapter(kind), zlib.decompressobj().decompress(base64.b64decode(packed), MAX_UNPACKED_BYTES))
-    except (ValueError, zlib.error):
+    except ValueError, zlib.error:
         return None
     return value

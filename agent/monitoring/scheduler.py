@@ -12,7 +12,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any, TypeVar
+from typing import Any
 
 import structlog
 
@@ -39,7 +39,6 @@ EXPIRED = "result_expired"
 MAX_RECENT_RUNS = 30
 """The number of runs of each check that are kept for display."""
 
-T = TypeVar("T")
 
 logger = structlog.get_logger()
 
@@ -392,7 +391,7 @@ def _log_once(entry: _Entry, bug: Bug) -> None:
         logger.error("check.raised", check=entry.state.name, exception=bug.traceback)
 
 
-async def _iterate_cooperatively(items: Sequence[T]) -> AsyncIterator[T]:
+async def _iterate_cooperatively[T](items: Sequence[T]) -> AsyncIterator[T]:
     """Yield the items, and let the event loop run at intervals, because there may be thousands of checks."""
     for number, item in enumerate(items):
         if number % YIELD_EVERY == YIELD_EVERY - 1:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from agent.configuration.model import Configuration
 from agent.configuration.tokens import TokenFile
@@ -20,10 +19,8 @@ from agent.reporting.events import EventLog
 from agent.reporting.group_watch import GroupWatch
 from agent.reporting.metrics import Metrics
 from agent.toolkit.clock import Clock
-
-if TYPE_CHECKING:
-    from agent.coordination.peers.client import PeerClient
-    from agent.engines.sentinel.loop import SentinelLoop
+lazy from agent.coordination.peers.client import PeerClient
+lazy from agent.engines.sentinel.loop import SentinelLoop
 
 
 @dataclass(slots=True)

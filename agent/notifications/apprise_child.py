@@ -15,10 +15,12 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import ContextVar
 from importlib.util import find_spec
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-if TYPE_CHECKING:
-    from apprise import NotifyBase
+lazy import apprise
+lazy import requests
+lazy from apprise import NotifyBase
+lazy from apprise.plugins import jira, opsgenie
 
 Json = dict[str, Any]
 MAX_THREADS = 8
@@ -56,9 +58,7 @@ def main() -> int:
     """Send the deliveries that standard input describes, and print the results."""
     if find_spec("apprise") is None:
         return _print_result({"missing": True})
-    import apprise  # noqa: F401, PLC0415 - it configures its logger, which is then replaced
-
-    logger = logging.getLogger("apprise")
+    logger = apprise.logger  # loading Apprise configures it, so that must come first
     logger.handlers = [LogCapture()]
     logger.propagate = False
     logger.setLevel(logging.DEBUG)
@@ -70,8 +70,6 @@ def main() -> int:
 
 def _deliver(delivery: Json, late: threading.Event) -> Json:
     """Deliver to one URL. Return the first error, and for a service that keeps incidents, the problems that it has accepted."""
-    import apprise  # noqa: PLC0415 - see main
-
     problems: list[str] = []
     errors: list[str] = []
     try:
@@ -99,8 +97,6 @@ def _key_option(service: Any, address: str) -> str:
 
 
 def _send_incident(service: Any, key_option: str, key: str, incident: Json) -> str:
-    import apprise  # noqa: PLC0415 - see main
-
     if incident["is_over"] and key_option == "alias":
         return _close_by_alias(service, key, incident["title"])
     keyed = apprise.Apprise.instantiate(f"{service.url()}&action=map&{key_option}={key}")
@@ -111,9 +107,6 @@ def _send_incident(service: Any, key_option: str, key: str, incident: Json) -> s
 
 def _close_by_alias(service: Any, alias: str, note: str) -> str:
     """Close an alert of Opsgenie or Jira. Apprise closes only what it remembers having opened, which another node may have done."""
-    import requests  # noqa: PLC0415 - see main
-    from apprise.plugins import jira, opsgenie  # noqa: PLC0415 - see main
-
     alerts = (jira.JIRA_API_LOOKUP if isinstance(service, jira.NotifyJira) else opsgenie.OPSGENIE_API_LOOKUP)[service.region_name]
     try:
         response = requests.post(
@@ -131,8 +124,6 @@ def _close_by_alias(service: Any, alias: str, note: str) -> str:
 
 def _send(service: NotifyBase, content: Json, overflow: str | None) -> str:
     """Send the longest text that fits the service's limit, and the brief one if that is refused. Return the error, if both fail."""
-    import apprise  # noqa: PLC0415 - see main
-
     title = content["title"] if service.title_maxlen > 0 else ""  # it would only repeat the first line
     texts = content["texts"]
     if overflow is not None:

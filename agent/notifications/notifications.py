@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from agent.configuration.model import Configuration
 from agent.monitoring.context import SubsystemContext
 from agent.reporting.metrics import Metrics
 from agent.reporting.status import StatusDocument
 from agent.toolkit.background_import import import_in_thread
-
-if TYPE_CHECKING:
-    from agent.notifications.notifier import Notifier
+lazy from agent.notifications.notifier import Notifier
 
 
 class Notifications:
@@ -26,8 +23,6 @@ class Notifications:
         """Apply a new configuration."""
         if self._notifier is None and configuration.notifications:
             await import_in_thread("agent.notifications.notifier")
-            from agent.notifications.notifier import Notifier  # noqa: PLC0415 - see above
-
             self._notifier = Notifier(*self._dependencies)
         if self._notifier is not None:
             await self._notifier.reconfigure(configuration)

@@ -16,7 +16,6 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 from urllib.parse import quote, unquote, urlsplit
 
 from actions.base import ActionError
@@ -36,7 +35,6 @@ from agent.toolkit.system.program import Tail, run_to_end
 from agent.toolkit.text import as_suffix
 from agent.toolkit.threads import in_thread
 
-T = TypeVar("T")
 FILE_TIMEOUT_S = 10.0
 WEBHOOK_TIMEOUT_S = 10.0
 APPRISE_TIMEOUT_S = 60.0
@@ -225,7 +223,7 @@ async def _run_child(request: list[dict[str, object]], environment: dict[str, st
     output = Tail(MAX_OUTPUT_BYTES)
     stdin = memory_file("quorate-notice")
     try:
-        with os.fdopen(os.dup(stdin), "w", encoding="utf-8") as file:
+        with os.fdopen(os.dup(stdin), "w") as file:
             json.dump(request, file)
         os.lseek(stdin, 0, os.SEEK_SET)
         await run_to_end((sys.executable, "-P", str(CHILD_SCRIPT)), environment, APPRISE_TIMEOUT_S, output, stdin=stdin)
@@ -235,13 +233,13 @@ async def _run_child(request: list[dict[str, object]], environment: dict[str, st
         return [(result["error"], tuple(result["problems"]) if "problems" in result else None) for result in response["addresses"]]
     except TimeoutError:
         raise ActionError(f"Apprise timed out after {APPRISE_TIMEOUT_S:g} s and was killed") from None
-    except (OSError, ValueError, KeyError, TypeError, StopIteration):
+    except OSError, ValueError, KeyError, TypeError, StopIteration:
         raise ActionError("Apprise could not be run") from None
     finally:
         os.close(stdin)
 
 
-async def _read(read: Callable[[], T]) -> T:
+async def _read[T](read: Callable[[], T]) -> T:
     try:
         return await asyncio.wait_for(in_thread(read), FILE_TIMEOUT_S)
     except TimeoutError:

@@ -8,7 +8,6 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import chain
-from typing import TYPE_CHECKING
 
 from agent.configuration.sections.remediations import ALL
 from agent.coordination import orders
@@ -37,9 +36,7 @@ from agent.reporting.write_availability import observe_writes
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.polling import Polling
-
-if TYPE_CHECKING:
-    from agent.engines.sentinel.loop import SentinelLoop
+lazy from agent.engines.sentinel.loop import SentinelLoop
 
 OUTAGES_TIMEOUT_S = 2.0
 TIMEOUT_S = 5.0

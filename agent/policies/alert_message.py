@@ -51,7 +51,7 @@ def parse_message(body: bytes) -> AlertMessage:
         raise BadMessage(TOO_LONG)
     try:
         payload = json.loads(body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise BadMessage("expected an Alertmanager webhook payload in JSON") from None
     raw_alerts = payload.get("alerts") if isinstance(payload, dict) else None
     if not isinstance(raw_alerts, list):

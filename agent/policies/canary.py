@@ -54,14 +54,14 @@ class Counts:
         return self.requests, self.errors, self.slow, self.client_errors, self.unknown, self.by_weight
 
     def __add__(self, other: Counts) -> Counts:
-        total = Counts(*map(operator.add, self._numbers(), other._numbers()))
+        total = Counts(*map(operator.add, self._numbers(), other._numbers(), strict=True))
         if not self.requests or not other.requests:
             return replace(total, latencies=self.latencies if self.requests else other.latencies)
         return replace(total, latencies=self.latencies and other.latencies and self.latencies + other.latencies)
 
     def since(self, previous: Counts) -> Counts:
         """Return the increase since `previous`. It is zero across a reset of the counters."""
-        increase = tuple(map(operator.sub, self._numbers(), previous._numbers()))
+        increase = tuple(map(operator.sub, self._numbers(), previous._numbers(), strict=True))
         if min(increase) < 0:
             return Counts()
         return replace(Counts(*increase), latencies=self.latencies and self.latencies.since(previous.latencies or Latencies()))

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Sequence
-from typing import TypeVar
 from urllib.parse import urlsplit
 
 from agent.configuration.address import is_local_only
@@ -26,9 +25,6 @@ CERTIFICATE_INTERVAL_S = 180.0
 MIN_SERVERS = 3
 TIMEOUT_S = 9.0
 
-T = TypeVar("T")
-C = TypeVar("C", bound=ClusterCoordinator)
-
 
 def connection_of(context: Context) -> Cluster:
     """Return the connection to the coordinator of this node's site."""
@@ -40,7 +36,7 @@ def connection_of(context: Context) -> Cluster:
 # ------------------------------------------------------------------ in an agent
 
 
-def running_coordinator(context: Context, kind: type[C]) -> C:
+def running_coordinator[C: ClusterCoordinator](context: Context, kind: type[C]) -> C:
     """Return the agent's own client for the coordinator of this node's site."""
     assert context.agent is not None
     guarded = context.agent.parts.coordinator
@@ -109,7 +105,9 @@ async def certificate_expiries(context: Context) -> AsyncIterator[Observation]:
 # ------------------------------------------------------------------ in `doctor` and `config check`, over their own connections
 
 
-async def ask(context: Context, kind: type[C], question: Callable[[C], Awaitable[T]]) -> list[tuple[str, T | CoordinationError]]:
+async def ask[C: ClusterCoordinator, T](
+    context: Context, kind: type[C], question: Callable[[C], Awaitable[T]]
+) -> list[tuple[str, T | CoordinationError]]:
     """Return the name of each site's coordinator, with its answer or its error."""
     title = context.configuration.coordination.title
 

@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mappin
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import Any, cast
 
 from agent.configuration.model import Configuration, Group
 from agent.decision.findings import FindingState
@@ -20,13 +20,10 @@ from agent.decision.severity import Severity
 from agent.decision.view import ServiceState, View
 from agent.toolkit.clock import Clock
 from agent.toolkit.threads import in_thread
+lazy from agent.monitoring.scheduler import Scheduler
+lazy from agent.node.parts import Parts
+lazy from agent.reporting.status import StatusDocument
 
-if TYPE_CHECKING:
-    from agent.monitoring.scheduler import Scheduler
-    from agent.node.parts import Parts
-    from agent.reporting.status import StatusDocument
-
-T = TypeVar("T")
 DEFAULT_INTERVAL_S = 20.0
 
 
@@ -83,14 +80,14 @@ class Context:
     statuses: Mapping[str, StatusDocument | str] = field(default_factory=dict)
     """In `quorate doctor`, each agent's status, or why it could not be read."""
 
-    def once(self, build: Callable[[Context], T]) -> T:
+    def once[T](self, build: Callable[[Context], T]) -> T:
         """Return the result of `build`, which is called once for each configuration."""
         configuration = self.configuration
         if self.memory.get(build.__name__, (None,))[0] is not configuration:
             self.memory[build.__name__] = configuration, build(self)
         return cast("T", self.memory[build.__name__][1])
 
-    async def once_in_thread(self, build: Callable[[Context], T]) -> T:
+    async def once_in_thread[T](self, build: Callable[[Context], T]) -> T:
         """The same for an asynchronous test, if `build` reads files or imports."""
         if self.memory.get(build.__name__, (None,))[0] is self.configuration:
             return self.once(build)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from agent.configuration.model import Configuration
 from agent.coordination.coordinator import Refused
@@ -21,11 +20,9 @@ from agent.reporting.remediation_status import REMOVED, remediation_statuses
 from agent.reporting.status import RemediationsStatus, RemediationStatus
 from agent.toolkit.background_import import import_in_thread
 from agent.toolkit.errors import CoordinationRefused
+lazy from agent.remediation.remediator import Remediator
 
 TIMEOUT_S = 5.0
-
-if TYPE_CHECKING:
-    from agent.remediation.remediator import Remediator
 
 
 class Remediations:
@@ -44,8 +41,6 @@ class Remediations:
         self._names = frozenset(configuration.remediations)
         if self._remediator is None and configuration.remediations:
             await import_in_thread("agent.remediation.remediator")
-            from agent.remediation.remediator import Remediator  # noqa: PLC0415 - see above
-
             self._remediator = Remediator(*self._remediator_args)
         if self._remediator is not None:
             self._remediator.reconfigure(configuration)

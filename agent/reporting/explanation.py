@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from types import MappingProxyType
 
 from agent.decision.decide import Decision
 from agent.decision.findings import Finding
 from agent.reporting.group_status import reason_statuses
 from agent.reporting.status import ReasonStatus
 
-NO_DUPLICATES: Mapping[str, str] = MappingProxyType({})
+NO_DUPLICATES: Mapping[str, str] = frozendict()
 
 
 @dataclass(frozen=True, slots=True)

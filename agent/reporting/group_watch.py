@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from agent.decision.blocker import Blocker
 from agent.decision.election.quorum import FRESH_PERIODS, is_fresh
@@ -26,9 +25,7 @@ from agent.reporting.write_availability import (
     observe_writes,
 )
 from agent.toolkit.instant import Instant, observer_elapsed_s
-
-if TYPE_CHECKING:
-    from agent.reporting.site_watch import SiteWatch
+lazy from agent.reporting.site_watch import SiteWatch
 
 INCONCLUSIVE_PERIODS = 2.5
 """An unknown state is not passed to the listener until the next probe has ended. If that fails, the outage includes this time."""
@@ -290,8 +287,6 @@ class GroupWatch:
         if view.group.sites is None:
             return None
         if self._sites is None:
-            from agent.reporting.site_watch import SiteWatch  # noqa: PLC0415 - only with sites, to save memory
-
             self._sites = SiteWatch(self.lag)
         return self._sites
 

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from agent.reporting.job_status import JobKindStatus
-    from agent.reporting.status import StatusDocument
+lazy from agent.reporting.job_status import JobKindStatus
+lazy from agent.reporting.status import StatusDocument
 
 Readings = Iterator[tuple[tuple[str, ...], float]]
 

@@ -11,7 +11,6 @@ from dataclasses import dataclass
 from enum import StrEnum
 from functools import partial
 from itertools import permutations
-from typing import TYPE_CHECKING
 
 from agent.decision.blocker import Blocker
 from agent.decision.group import FenceLayer
@@ -20,10 +19,8 @@ from agent.decision.view import CircuitState, EndpointView, RefusalCause
 from agent.policies.gates import GateState
 from agent.reporting import job_metrics
 from checks.base import Status
-
-if TYPE_CHECKING:  # this module is imported before the first lease renewal
-    from agent.reporting.backup_status import BackupStatus, RepositoryStatus
-    from agent.reporting.status import CheckStatus, CloudspaceStatus, GroupStatus, MemberStatus, StatusDocument, VipStatus
+lazy from agent.reporting.backup_status import BackupStatus, RepositoryStatus
+lazy from agent.reporting.status import CheckStatus, CloudspaceStatus, GroupStatus, MemberStatus, StatusDocument, VipStatus
 
 Reading = tuple[tuple[str, ...], float]
 _CHECK_LABELS = ("check", "kind", "level")

@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from agent.decision.operator.order import DataLoss, Order, OrderRequest
 from agent.decision.view import RebuildProgress
 from agent.reporting.status import OrderStatus, Step
 from agent.toolkit.text import size_text
-
-if TYPE_CHECKING:
-    from agent.decision.operator.order_advice import Advice
-    from agent.decision.operator.order_plan import OrderPlan
+lazy from agent.decision.operator.order_advice import Advice
+lazy from agent.decision.operator.order_plan import OrderPlan
 
 
 @dataclass(frozen=True, slots=True)

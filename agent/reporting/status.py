@@ -10,7 +10,6 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import cache
-from types import MappingProxyType
 from typing import Annotated
 
 from pydantic import BeforeValidator, TypeAdapter, ValidationError
@@ -56,7 +55,7 @@ class Level(StrEnum):
     UNKNOWN = "unknown"
 
 
-EXIT_CODES: Mapping[Level, int] = MappingProxyType({Level.GOOD: 0, Level.FAIR: 1, Level.BAD: 2, Level.UNKNOWN: 3})
+EXIT_CODES: Mapping[Level, int] = frozendict({Level.GOOD: 0, Level.FAIR: 1, Level.BAD: 2, Level.UNKNOWN: 3})
 """The exit codes of `quorate status --check`, which follow the convention of monitoring plugins."""
 
 

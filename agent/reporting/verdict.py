@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
-from types import MappingProxyType
 
 from agent.decision.blocker import Blocker
 from agent.decision.findings import GROUPS_APART, Finding, Source
@@ -24,7 +23,7 @@ from agent.reporting.status import GroupStatus, Level, MemberStatus, Role, SiteS
 from agent.toolkit.units import format_elapsed
 
 EXPLAIN = Step("To see why each member is not eligible", "quorate explain {group}")
-STEPS: Mapping[str, Step] = MappingProxyType(
+STEPS: Mapping[str, Step] = frozendict(
     {
         Blocker.PAUSED: Step("To re-enable automatic failover", "quorate resume {group}"),
         Blocker.WENT_BACK: Step("The group must be recovered. For the command, wait a few seconds and run", "quorate status {group}"),
@@ -49,7 +48,7 @@ FIX_COORDINATOR = Step(
     "quorate config check --node {node}",
 )
 FIX_ROUTE = Step("Correct the cause, or point the route to the leader manually. quorate keeps trying")
-REMEDIES: Mapping[str, str] = MappingProxyType(
+REMEDIES: Mapping[str, str] = frozendict(
     {
         RefusalCause.OUT_OF_MEMORY: "Raise maxmemory on every member, or delete keys",
         RefusalCause.CANNOT_SAVE: "Check the free space and permissions of the data directory on {node}",
@@ -62,7 +61,7 @@ REMEDIES: Mapping[str, str] = MappingProxyType(
     }
 )
 """What to do when a running primary refuses writes. remedies.py has NO_STANDBY. With other causes it hands over to an eligible standby."""
-REMEDY_COMMANDS: Mapping[str, str] = MappingProxyType(
+REMEDY_COMMANDS: Mapping[str, str] = frozendict(
     {
         RefusalCause.READ_ONLY: "psql -c 'ALTER SYSTEM SET default_transaction_read_only = off' -c 'SELECT pg_reload_conf()'",
     }

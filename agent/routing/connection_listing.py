@@ -8,16 +8,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TypeVar
 
 from actions.vip.connections import forwarded_connections, local_connections_of
 from actions.vip.interfaces import Address
 from agent.toolkit.clock import thread_cpu_s
 from agent.toolkit.threads import in_thread
 from agent.toolkit.waiting import shielded
-
-A = TypeVar("A")
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +45,6 @@ async def _walk(version: int) -> tuple[dict[Address, set[bytes]], float]:
     return await in_thread(_with_cost, local_connections_of, _NEXT_WALKS.pop(version).addresses)
 
 
-def _with_cost(work: Callable[[A], T], argument: A) -> tuple[T, float]:
+def _with_cost[A, T](work: Callable[[A], T], argument: A) -> tuple[T, float]:
     started_s = thread_cpu_s()
     return work(argument), thread_cpu_s() - started_s

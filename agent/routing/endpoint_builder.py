@@ -16,7 +16,6 @@ from actions.endpoint import (
     EndpointState,
     Leader,
     LeaderEndpoint,
-    OptionsT,
     PausableEndpoint,
     PauseRegister,
 )
@@ -30,6 +29,9 @@ from agent.routing.endpoints import LeaderEndpoints
 from agent.toolkit.clock import Clock
 from agent.toolkit.extras import install_command
 from agent.toolkit.threads import in_thread
+lazy from actions.clouds.aws import ElasticIp, VpcRoutes
+lazy from actions.clouds.commands import CommandAssignment
+lazy from actions.clouds.hetzner import HetznerFloatingIp
 
 EXTRAS: Mapping[str, str] = {"dns": "dns", "boto3": "route53", "pyroute2": "net"}
 """The quorate extra that installs each library."""
@@ -63,19 +65,13 @@ def _endpoints_of_entry(config_path: str, group: Group, entry: FollowsLeaderEntr
 
 def _floating_ip(address: IPv4Interface | IPv6Interface, group: Group, options: CloudVipOptions | ExecVipOptions) -> AnyEndpoint:
     if isinstance(options, ExecVipOptions):
-        from actions.clouds.commands import CommandAssignment  # noqa: PLC0415 - each provider is imported only if it is configured
-
         return CommandAssignment(options, address, group.lease.ttl)
     if isinstance(options.cloud, HetznerOptions):
-        from actions.clouds.hetzner import HetznerFloatingIp  # noqa: PLC0415
-
         return HetznerFloatingIp(options.cloud, address.ip)
-    from actions.clouds.aws import ElasticIp, VpcRoutes  # noqa: PLC0415
-
     return (VpcRoutes if options.cloud.route_tables else ElasticIp)(options.cloud, address.ip)
 
 
-def _build_endpoint(
+def _build_endpoint[OptionsT: BaseModel](
     config_path: str, key: str, build: Callable[[OptionsT], AnyEndpoint], options: OptionsT, extra: str = ""
 ) -> AnyEndpoint:
     try:

@@ -12,7 +12,7 @@ import asyncio
 import contextlib
 from collections.abc import Callable
 from dataclasses import replace
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 import structlog
 
@@ -21,9 +21,7 @@ from agent.decision.routing.vips import PROBE_FRESH_S, PROBE_INTERVAL_S
 from agent.decision.view import VipView
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import observer_elapsed_s
-
-if TYPE_CHECKING:
-    from agent.routing.vip_connections import VipConnections
+lazy from agent.routing.vip_connections import VipConnections
 
 log = structlog.get_logger()
 

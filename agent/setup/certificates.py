@@ -25,7 +25,7 @@ class Authority:
         """Load the key, or make a new one. Raises ValueError."""
         try:
             key = _new_key() if key_text is None else serialization.load_pem_private_key(key_text.encode(), None)
-        except (ValueError, TypeError, UnsupportedAlgorithm):
+        except ValueError, TypeError, UnsupportedAlgorithm:
             key = None
         if not isinstance(key, ec.EllipticCurvePrivateKey):
             raise ValueError("expected the private key that quorate has written")  # noqa: TRY004 - the text is wrong, not its type
@@ -55,7 +55,7 @@ class Authority:
             certificate = x509.load_pem_x509_certificate(text.encode())
             names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
             return certificate.issuer == self._name and all(_general_name(host) in [*names] for host in server_hosts)
-        except (ValueError, x509.ExtensionNotFound):
+        except ValueError, x509.ExtensionNotFound:
             return False
 
     def issue(self, server_hosts: Iterable[str] = ()) -> str:

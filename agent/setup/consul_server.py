@@ -41,7 +41,7 @@ def consul_policy(keys: Keys) -> str:
 
 
 def tls_settings() -> str:
-    return (shipped.directory() / "config/consul/tls.hcl").read_text(encoding="utf-8")
+    return (shipped.directory() / "config/consul/tls.hcl").read_text()
 
 
 def consul_configuration(addresses: Mapping[str, str], *, has_tls: bool) -> str:

@@ -29,7 +29,7 @@ def client_url(address: str, scheme: str = "http") -> str:
 
 
 def tls_settings() -> str:
-    return (shipped.directory() / "config/etcd/tls.env").read_text(encoding="utf-8")
+    return (shipped.directory() / "config/etcd/tls.env").read_text()
 
 
 def tls_variables() -> dict[str, str]:

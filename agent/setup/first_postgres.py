@@ -163,9 +163,9 @@ async def _create_cluster(final: PostgresInstance, section: Postgres, command: S
 async def _initialise(instance: PostgresInstance) -> None:
     options = ("-U", instance.admin.user, "-A", "trust", "-E", "UTF8", "--locale=C.UTF-8", "--data-checksums")
     await _run(instance, "initdb", "-D", str(instance.data_dir), *options)
-    with (instance.data_dir / "postgresql.conf").open("a", encoding="utf-8") as file:
+    with (instance.data_dir / "postgresql.conf").open("a") as file:
         file.write(SETTINGS.format(port=instance.port, sockets=str(instance.socket_dir).replace("'", "''")))
-    (instance.data_dir / "pg_hba.conf").write_text(PG_HBA, encoding="utf-8")
+    (instance.data_dir / "pg_hba.conf").write_text(PG_HBA)
 
 
 def _initialise_with(command: Sequence[str], instance: PostgresInstance, section: Postgres) -> None:

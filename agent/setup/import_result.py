@@ -11,7 +11,6 @@ import unicodedata
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
 from agent.configuration.address import is_ip_address
 from agent.configuration.model import Lease
@@ -24,8 +23,8 @@ from agent.toolkit.security.secrets import MAX_SECRET_BYTES
 from agent.toolkit.text import clean
 from agent.toolkit.units import format_duration
 
-Value: TypeAlias = "str | int | bool | list[Value] | dict[str, Value]"
-Keys: TypeAlias = dict[str, Value]
+type Value = "str | int | bool | list[Value] | dict[str, Value]"
+type Keys = dict[str, Value]
 
 SECRETS_DIR = "/etc/quorate"
 MAX_NAME_LENGTH = 63

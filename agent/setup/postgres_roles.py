@@ -94,7 +94,7 @@ def create_or_update_role(connection: psycopg.Connection, login: Login, options:
     verifier = scram_verifier(login.password) if login.password else None
     with connection.transaction():
         connection.execute("SET LOCAL log_statement = 'none'")
-        connection.execute(sql.SQL("{} ROLE {} {} PASSWORD {}").format(verb, name, sql.SQL(options), sql.Literal(verifier)))
+        connection.execute(t"{verb:q} ROLE {name:i} {sql.SQL(options):q} PASSWORD {verifier:l}")
         for grant in grants:
             connection.execute(sql.SQL(grant).format(name))
     return f"role {login.user}: {'privileges and password updated' if exists else 'created'}"
@@ -128,7 +128,7 @@ def update_pg_hba(connection: psycopg.Connection, entries: Iterable[str], *, is_
     row = connection.execute("SELECT current_setting('hba_file')").fetchone()
     assert row is not None
     file = Path(row[0])
-    before = file.read_text(encoding="utf-8", errors="surrogateescape")
+    before = file.read_text(errors="surrogateescape")
     after = with_pg_hba_entries(before, entries, is_managed=is_managed)
     if after == before:
         return f"{file}: already has the entries"

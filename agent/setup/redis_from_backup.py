@@ -118,7 +118,7 @@ async def _responds(address: Address) -> bool:
             await session.execute("PING")
     except RedisRefused:
         return True
-    except (ActionError, TimeoutError):
+    except ActionError, TimeoutError:
         return False
     return True
 

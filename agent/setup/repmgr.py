@@ -75,7 +75,7 @@ def read(text: str, host: ThisHost) -> ImportResult:
         raise ConfigurationError((f"`{'conninfo' if conninfo is None else 'node_name'}` is missing; repmgr.conf must set it",))
     try:
         parameters = {key: str(value) for key, value in conninfo_to_dict(conninfo).items() if value}
-    except (ProgrammingError, UnicodeError):
+    except ProgrammingError, UnicodeError:
         raise settings.error("conninfo", "expected a connection string, such as 'host=192.0.2.11 user=repmgr'") from None
     password = parameters.pop("password", None)
     parameters = {key: value if key == "sslpassword" else resolve_placeholders(value, "conninfo") for key, value in parameters.items()}

@@ -22,7 +22,7 @@ import typing
 from collections.abc import Callable, Iterable, Mapping
 from enum import Enum
 from functools import cache
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from agent.toolkit.text import shorten
 
@@ -30,7 +30,6 @@ CLASS_KEY = "class"
 """The JSON key that holds a class name. It is a Python keyword, so no field can have that name."""
 
 Json = None | bool | int | float | str | list["Json"] | dict[str, "Json"]
-T = TypeVar("T")
 
 
 class CodecError(ValueError):
@@ -128,7 +127,7 @@ class _Mismatch(Exception):
         return _Mismatch(self.problem, segment + self.path)
 
 
-def loads(kind: type[T], text: bytes) -> T:
+def loads[T](kind: type[T], text: bytes) -> T:
     """Decode JSON text as a value of type `kind`. Raises `CodecError`."""
     try:
         raw = json.loads(text)
@@ -137,7 +136,7 @@ def loads(kind: type[T], text: bytes) -> T:
     return from_json(kind, raw)
 
 
-def loads_strictly(kind: type[T], text: bytes, retired_keys: tuple[str, ...] = ()) -> T:
+def loads_strictly[T](kind: type[T], text: bytes, retired_keys: tuple[str, ...] = ()) -> T:
     """Like `loads`, but reject unknown keys. Use it for a file in which a misspelt or damaged key must not silently become a default."""
     value = loads(kind, text)
     _reject_unknown_keys(json.loads(text), to_json(value), "$", retired_keys)
@@ -155,7 +154,7 @@ def _reject_unknown_keys(raw: Json, known: Json, path: str, retired_keys: tuple[
             _reject_unknown_keys(item, known_item, f"{path}[{number}]", retired_keys)
 
 
-def from_json(kind: type[T], raw: object) -> T:
+def from_json[T](kind: type[T], raw: object) -> T:
     """Convert plain JSON to a value of type `kind`. Raises `CodecError`."""
     target_type: Any = kind
     try:

@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import ssl
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TypeVar
 
 from agent.toolkit.resolver import addresses_of
 
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
-T = TypeVar("T")
 
 
 def reached_no_server(error: Exception) -> bool:
@@ -19,7 +16,7 @@ def reached_no_server(error: Exception) -> bool:
     return isinstance(error, OSError) and not isinstance(error, ssl.SSLError | ConnectionResetError)
 
 
-async def first_reachable(
+async def first_reachable[T](
     addresses: Sequence[str],
     connect: Callable[[str], Awaitable[T]],
     *,
@@ -52,9 +49,3 @@ async def open_stream(address: str, port: int, tls: ssl.SSLContext | None, host:
 async def connect_to(host: str, port: int, tls: ssl.SSLContext | None = None, source: str | None = None) -> Streams:
     """Resolve a host, and connect to the first of its addresses that works. Raises OSError."""
     return await first_reachable(await addresses_of(host), lambda address: open_stream(address, port, tls, host, source))
-
-
-def abort(transport: asyncio.WriteTransport) -> None:
-    """Close a connection at once. It may already be closed."""
-    with contextlib.suppress(AttributeError):  # Python 3.11 raises one if close() has finished in the meantime
-        transport.abort()

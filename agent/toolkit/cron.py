@@ -5,8 +5,10 @@ from __future__ import annotations
 import math
 from datetime import UTC, datetime, tzinfo
 from typing import Annotated
+lazy from zoneinfo import ZoneInfo
 
 from pydantic import AfterValidator, Field
+lazy from cronsim import CronSim, CronSimError
 
 MAX_CLOCK_CHANGE_S = 7200
 SHORTCUTS = {
@@ -23,11 +25,9 @@ def time_zone_named(name: str) -> tzinfo:
     """Return the time zone with this name, or raise ValueError. UTC needs no time zone database."""
     if name == "UTC":
         return UTC
-    from zoneinfo import ZoneInfo  # noqa: PLC0415 - only for a file with a time zone
-
     try:
         return ZoneInfo(name)
-    except (KeyError, ValueError, OSError):
+    except KeyError, ValueError, OSError:
         raise ValueError("expected a time zone such as UTC or Europe/Berlin. If the name is correct, install the tzdata package") from None
 
 
@@ -37,8 +37,6 @@ def _validate_time_zone(name: str) -> str:
 
 
 def _validate_cron(expression: str) -> str:
-    from cronsim import CronSim, CronSimError  # noqa: PLC0415 - only for a file with a schedule
-
     expression = SHORTCUTS.get(expression.strip().lower(), expression)
     fields = expression.split()
     if len(fields) != 5 or not expression.isascii():
@@ -58,8 +56,6 @@ TimeZone = Annotated[str, Field(max_length=64), AfterValidator(_validate_time_zo
 
 def surrounding_times(expression: str, time_zone: str, wall_s: float) -> tuple[int, float]:
     """Return the latest scheduled time up to `wall_s` (0 if there is none), and the first one after it."""
-    from cronsim import CronSim  # noqa: PLC0415 - only for a file with a schedule
-
     zone = time_zone_named(time_zone)
     now_s = math.floor(wall_s)
     earlier = CronSim(expression, datetime.fromtimestamp(now_s + MAX_CLOCK_CHANGE_S + 1, zone), reverse=True)

@@ -8,6 +8,7 @@ import shlex
 import sys
 from importlib.util import find_spec
 from pathlib import Path
+lazy from importlib import metadata
 
 
 def install_command(extra: str) -> str:
@@ -23,8 +24,6 @@ def install_command(extra: str) -> str:
 
 
 def _requirements(extra: str) -> list[str]:
-    from importlib import metadata  # noqa: PLC0415 - slow, and needed only for this message
-
     with contextlib.suppress(metadata.PackageNotFoundError):
         matches = (re.fullmatch(rf"(.+?) *; *extra == ['\"]{extra}['\"]", line) for line in metadata.requires("quorate") or ())
         return [match[1] for match in matches if match]

@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 from functools import lru_cache
-from typing import Any, TypeVar
+from typing import Any
 
 from pydantic import TypeAdapter
 from pydantic_core import CoreConfig, SchemaValidator
 
-T = TypeVar("T")
 
-
-def validate_json(adapter: TypeAdapter[T], text: str | bytes) -> T:
+def validate_json[T](adapter: TypeAdapter[T], text: str | bytes) -> T:
     """Like `adapter.validate_json`, which would keep up to 16,384 short strings for reuse, so that the process grows for many hours."""
     value: T = _validator(adapter).validate_json(text)
     return value

@@ -6,12 +6,10 @@ import asyncio
 import math
 import time
 from collections.abc import Awaitable, Callable, Iterator
-from typing import Self, TypeVar
+from typing import Self
 
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import Instant, holder_elapsed_s
-
-T = TypeVar("T")
 
 
 def _timer_now() -> Instant:
@@ -71,7 +69,7 @@ class Polling:
                 return True
         return False
 
-    async def retry(self, attempt: Callable[[], Awaitable[T]], error_type: type[Exception]) -> T:
+    async def retry[T](self, attempt: Callable[[], Awaitable[T]], error_type: type[Exception]) -> T:
         """Return the result of the first attempt that does not raise `error_type`, or raise the error of the last one."""
         while True:
             is_last = await anext(self)

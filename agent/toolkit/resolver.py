@@ -96,7 +96,7 @@ class FallbackResolver:
         """Look up a name and store the result. This runs in the lookup's thread, so a late result is available to the next call."""
         try:
             addresses = self._last_addresses[host] = self._lookup(host)
-        except (OSError, UnicodeError):
+        except OSError, UnicodeError:
             self._failing.add(host)
             raise
         self._failing.discard(host)

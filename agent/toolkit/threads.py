@@ -16,7 +16,7 @@ from collections.abc import Callable
 from contextvars import ContextVar, copy_context
 from functools import partial
 from pathlib import Path
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
 from agent.toolkit.waiting import discard_error, wait_for_future
 
@@ -26,8 +26,6 @@ MAX_IDLE_WORKERS = 4
 MAX_ABANDONED_CALLS = 8
 """How many calls of one function may still be running after their callers have given up. Further calls wait for one of them."""
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
 _PATH_LOCKS: weakref.WeakValueDictionary[Path, threading.RLock] = weakref.WeakValueDictionary()
 _PATH_LOCKS_LOCK = threading.Lock()
@@ -36,7 +34,7 @@ OWNER: ContextVar[str] = ContextVar("owner", default="")
 """On whose behalf a task works, such as a group. The abandoned calls of one owner never delay another."""
 
 
-def in_thread(function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> asyncio.Future[T]:
+def in_thread[**P, T](function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> asyncio.Future[T]:
     """Start a blocking call, and return a future for its result. The caller enforces the deadline.
 
     A call that is no longer awaited runs to its end, and its result is discarded.
@@ -52,7 +50,7 @@ def in_thread(function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) ->
     return future
 
 
-async def clean_up(function: Callable[P, object], /, *args: P.args, **kwargs: P.kwargs) -> None:
+async def clean_up[**P](function: Callable[P, object], /, *args: P.args, **kwargs: P.kwargs) -> None:
     """Make a blocking call whose failure is harmless, and wait only briefly. A fence waits for the command that it has cancelled."""
     call = in_thread(function, *args, **kwargs)
     call.add_done_callback(discard_error)
@@ -115,7 +113,7 @@ class Worker:
         self._thread = threading.Thread(target=self._serve, name=name, daemon=True)
         self._stopped = False
 
-    async def run(self, work: Callable[[Ticket], T], timeout_s: float) -> T:
+    async def run[T](self, work: Callable[[Ticket], T], timeout_s: float) -> T:
         """Run `work` in the thread, and return its result or raise its error. Raises `JobTimeout` on a timeout, or if the queue is full."""
         future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
         ticket = Ticket()
@@ -196,7 +194,7 @@ class _Pool:
 _POOLS: weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, _Pool] = weakref.WeakKeyDictionary()
 
 
-def _run(call: Callable[[], T], future: asyncio.Future[T], on_end: Callable[[], None] = lambda: None) -> None:
+def _run[T](call: Callable[[], T], future: asyncio.Future[T], on_end: Callable[[], None] = lambda: None) -> None:
     """Make the call in this thread. On the future's loop, call `on_end` and then deliver the result."""
     try:
         settle = partial(future.set_result, call())

@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field, fields
-from typing import Any, TypeVar, dataclass_transform
-
-T = TypeVar("T")
+from typing import Any, dataclass_transform
 
 
 @dataclass_transform(frozen_default=True, field_specifiers=(field,))
-def frequent_value(kind: type[T]) -> type[T]:
+def frequent_value[T](kind: type[T]) -> type[T]:
     """Make a hashable dataclass that mypy treats as frozen. Enforcing that at run time would make each instance five times as costly."""
     return dataclass(slots=True, unsafe_hash=True)(kind)
 

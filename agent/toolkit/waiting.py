@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Iterable
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
 async def wait_for_event(event: asyncio.Event, timeout_s: float) -> None:
@@ -53,7 +51,7 @@ async def cancel_and_wait(*tasks: asyncio.Future[Any] | None, timeout_s: float |
         await asyncio.wait(cancelled, timeout=timeout_s)
 
 
-async def gather_or_cancel(awaitables: Iterable[Awaitable[T]]) -> list[T]:
+async def gather_or_cancel[T](awaitables: Iterable[Awaitable[T]]) -> list[T]:
     """Like `asyncio.gather`, but the first error cancels the others. Unlike a task group, it raises that error itself."""
     tasks = [asyncio.ensure_future(awaitable) for awaitable in awaitables]
     try:
@@ -68,10 +66,10 @@ def discard_error(future: asyncio.Future[Any]) -> None:
         future.exception()
 
 
-async def shielded(future: asyncio.Future[T]) -> T:
+async def shielded[T](future: asyncio.Future[T]) -> T:
     """Await the future without ever cancelling it.
 
-    This replaces `asyncio.shield`, which from Python 3.14 on logs a traceback if the future fails after its waiter was cancelled.
+    This replaces `asyncio.shield`, which logs a traceback if the future fails after its waiter was cancelled.
     """
     if not future.done():
         future.add_done_callback(discard_error)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING
 
 from agent.configuration.group_spec import nodes_sharing_coordinator
 from agent.configuration.model import Configuration
@@ -17,9 +16,7 @@ from agent.toolkit.background_import import import_in_thread
 from agent.toolkit.repeated_warning import RepeatedWarning
 from agent.toolkit.restarting import start_loop
 from agent.toolkit.waiting import cancel_and_wait
-
-if TYPE_CHECKING:
-    from agent.traffic.split import TrafficSplit
+lazy from agent.traffic.split import TrafficSplit
 
 STOP_TIMEOUT_S = 1.0
 READ_GAP_S = 0.05

@@ -49,7 +49,7 @@ def parse_address(text: str) -> Address | None:
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     try:
         packed = socket.inet_pton(family, host)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     if not slash or not (length.isascii() and length.isdigit()) or int(length) > _PREFIXES[family]:
         return None

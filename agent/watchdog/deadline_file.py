@@ -44,7 +44,7 @@ class DeadlineFile:
                 return {}
             clock_identity, entries = json.loads(content)
             deadlines = {group: Deadline(epoch, Moment(*at), nonce) for group, (epoch, at, nonce) in entries.items()}
-        except (OSError, ValueError, TypeError):
+        except OSError, ValueError, TypeError:
             return {}
         return deadlines if clock_identity == self._clock_identity else {}
 

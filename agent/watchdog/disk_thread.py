@@ -6,7 +6,7 @@ import _thread
 import errno
 import time
 from collections.abc import Callable
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from agent.watchdog.process import is_runnable
 
@@ -14,9 +14,6 @@ STALL_S = 0.1
 """A call that has slept for this long, without using the CPU, is left behind."""
 STACK_BYTES = 256 << 10
 """The watchdog's memory is locked, and the default is 8 MB."""
-
-T = TypeVar("T")
-A = TypeVar("A")
 
 
 class DiskThread:
@@ -35,7 +32,7 @@ class DiskThread:
         _thread.stack_size(0)
         self._finished.acquire()
 
-    def call(self, function: Callable[[A], T], argument: A, *, may_be_late: bool) -> T:
+    def call[A, T](self, function: Callable[[A], T], argument: A, *, may_be_late: bool) -> T:
         """Return `function(argument)`, or raise BlockingIOError if this call or an earlier one is stalled.
 
         With `may_be_late`, the result of an equal call that was left behind counts, so that a slow file system still gives results.

@@ -85,7 +85,7 @@ def _is_unlisted(pid: int) -> bool:
         return False
     try:
         os.kill(pid, 0)
-    except (OSError, OverflowError):
+    except OSError, OverflowError:
         return False
     return True
 
@@ -143,7 +143,7 @@ def _age_s(pid: int) -> float:
     """Return the age of a process, or 0 if it has just exited."""
     try:
         return age_s(pid)
-    except (OSError, ValueError, IndexError):
+    except OSError, ValueError, IndexError:
         return 0.0
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from agent.watchdog import deadline as rules
 from agent.watchdog.address import remove_address
@@ -39,9 +39,6 @@ from agent.watchdog.protocol import (
 )
 from agent.watchdog.suspension import Suspension, suspension_objection
 from agent.watchdog.targets import can_kill, is_active, kill_target
-
-A = TypeVar("A")
-T = TypeVar("T")
 
 MILLISECOND_NS = 1_000_000
 KILL_INTERVAL_NS = 2 * MILLISECOND_NS
@@ -414,7 +411,7 @@ class Guard:
         try:
             pids = self._on_disk(group, _kill_once, target, may_be_late=True)
             completed_scans = 1
-        except (OSError, MemoryError):
+        except OSError, MemoryError:
             # The directory stalls, or /proc could not be read for lack of memory, descriptors or permission. Nothing is proven yet.
             pids = ()
             completed_scans = 0
@@ -478,14 +475,14 @@ class Guard:
         except BlockingIOError:
             return False
 
-    def _on_disk(self, group: str, function: Callable[[A], T], argument: A, *, may_be_late: bool = False) -> T:
+    def _on_disk[A, T](self, group: str, function: Callable[[A], T], argument: A, *, may_be_late: bool = False) -> T:
         """Make a call that touches a group's directory. If that stalls and there are other groups to guard, raise BlockingIOError."""
         if group not in self._threads:
             if len(self._watches) == 1:
                 return function(argument)
             try:
                 self._threads[group] = DiskThread()
-            except (RuntimeError, MemoryError):
+            except RuntimeError, MemoryError:
                 return function(argument)
         return self._threads[group].call(function, argument, may_be_late=may_be_late)
 

@@ -88,7 +88,7 @@ def _runs_one_of(pid: int, programs: tuple[str, ...]) -> bool:
     try:
         name = os.fsdecode(_read_proc(f"/proc/{pid}/comm")).removesuffix("\n")
         return name in programs and len(_status_field(f"/proc/{pid}", b"NSpid").split()) <= 1
-    except (FileNotFoundError, ProcessLookupError, PermissionError):  # with hidepid, `may_inspect` answers for other users
+    except FileNotFoundError, ProcessLookupError, PermissionError:  # with hidepid, `may_inspect` answers for other users
         return False
 
 
@@ -99,7 +99,7 @@ def is_hidden(pid: int) -> bool:
             inspect(pid, "cwd", os.readlink)
         except PermissionError:  # also the error for a process that has just been reaped
             return _stat_fields(pid)[0] not in {b"Z", b"X"}
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         pass
     return False
 
@@ -199,7 +199,7 @@ def is_alive(process: PidAndStartTime) -> bool:
     try:
         fields = _stat_fields(process[0])
         return int(fields[19]) == process[1] and fields[0] not in {b"Z", b"X"}
-    except (OSError, ValueError, IndexError):
+    except OSError, ValueError, IndexError:
         return False
 
 
@@ -207,7 +207,7 @@ def is_runnable(pid: int) -> bool:
     """Return whether a process or thread is using a CPU or waiting for one. A stopped, deadlocked or I/O-blocked one is not."""
     try:
         return _stat_fields(pid)[0] == b"R"
-    except (OSError, IndexError):
+    except OSError, IndexError:
         return False
 
 
@@ -221,7 +221,7 @@ def is_killed_but_blocked(pid: int) -> bool:
         if not int(_status_field(f"/proc/{pid}", b"ShdPnd"), 16) >> (signal.SIGKILL - 1) & 1:
             return False
         states = {_status_field(f"/proc/{pid}/task/{thread}", b"State")[:1] for thread in os.listdir(f"/proc/{pid}/task")}  # noqa: PTH208
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return states - {b"Z"} == {b"D"}
 
@@ -235,7 +235,7 @@ def is_stopped(pid: int) -> bool | None:
         if _stat_fields(pid)[0] == b"T" or int(_status_field(f"/proc/{pid}", b"ShdPnd"), 16) >> (signal.SIGSTOP - 1) & 1:
             return True
         fields = _stat_fields(pid)
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return None
     return None if int(fields[FLAGS_FIELD]) & PF_EXITING else fields[0] in {b"T", b"t"}
 
@@ -370,7 +370,7 @@ def _parents_first(pids: list[int]) -> tuple[int, ...]:
 def parent_of(pid: int) -> int:
     try:
         return int(_stat_fields(pid)[1])
-    except (OSError, ValueError, IndexError):
+    except OSError, ValueError, IndexError:
         return 0
 
 

@@ -14,9 +14,7 @@ import errno
 import functools
 import os
 from collections.abc import Callable
-from typing import TypeVar
 
-T = TypeVar("T")
 CAP_KILL = 5
 CAP_SETGID = 6
 CAP_SETUID = 7
@@ -64,7 +62,7 @@ def may_inspect(uid: int) -> bool:
     return os.geteuid() == uid or _has(CAP_SYS_PTRACE) or (_can_assume(uid) and lists_all_processes())
 
 
-def inspect(pid: int, entry: str, read: Callable[[str], T]) -> T:
+def inspect[T](pid: int, entry: str, read: Callable[[str], T]) -> T:
     """Return `read` of /proc/PID/ENTRY, as the process's user if necessary. Raises OSError."""
     path = f"/proc/{pid}/{entry}"
     try:
@@ -76,7 +74,7 @@ def inspect(pid: int, entry: str, read: Callable[[str], T]) -> T:
     return _as_user(owner.st_uid, owner.st_gid, lambda: read(path))
 
 
-def _as_user(uid: int, gid: int, call: Callable[[], T]) -> T:
+def _as_user[T](uid: int, gid: int, call: Callable[[], T]) -> T:
     try:
         _LIBC.setfsgid(gid)
         _LIBC.setfsuid(uid)

@@ -9,7 +9,7 @@ never stops the watchdog. Times are absolute, in nanoseconds of the two clocks o
 import json
 import os
 from collections.abc import Mapping
-from typing import NamedTuple, TypeVar, cast
+from typing import NamedTuple, cast
 
 from agent.watchdog.address import parse_address
 from agent.watchdog.deadline import TargetKind
@@ -240,7 +240,6 @@ _REPLIES: dict[str, type[Reply]] = {
 }
 _NAMES: dict[type, str] = {kind: name for name, kind in (*_REQUESTS.items(), *_REPLIES.items())}
 _NO_DEFAULT = object()
-_Message = TypeVar("_Message", bound=Request | Reply)
 
 
 def encode(message: Request | Reply) -> bytes:
@@ -305,11 +304,11 @@ def _to_dict(message: Request | Reply) -> dict[str, object]:
 def _load(data: bytes) -> object:
     try:
         return json.loads(data)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise Malformed("the message is not valid JSON") from None
 
 
-def _decode(raw: object, kinds: Mapping[str, type[_Message]]) -> _Message:
+def _decode[Message: Request | Reply](raw: object, kinds: Mapping[str, type[Message]]) -> Message:
     """Decode the message whose type is named by `is`, checking each field against its annotation."""
     if not isinstance(raw, dict):
         raise Malformed("the message is not a JSON object")
@@ -320,7 +319,7 @@ def _decode(raw: object, kinds: Mapping[str, type[_Message]]) -> _Message:
     raw = {**kind._field_defaults, **raw}  # fields that were added later have defaults, and are omitted when they equal them
     if raw.keys() != set(kind._fields):
         raise Malformed(f"{name} requires the fields {', '.join(kind._fields) or 'none'}")
-    return cast("_Message", kind._make(_checked(key, raw[key], kind.__annotations__[key]) for key in kind._fields))
+    return cast("Message", kind._make(_checked(key, raw[key], kind.__annotations__[key]) for key in kind._fields))
 
 
 def _checked(key: str, value: object, expected_type: object) -> object:

@@ -195,7 +195,7 @@ class StateDirectory:
             return None, []
         except OSError as error:
             return None, [f"cannot read {self.path}/{name}: {error.strerror}"]
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return None, [f"{self.path}/{name} is not valid JSON"]
 
     def _write(self, name: str, content: dict[str, object], *, durably: bool) -> None:

@@ -98,7 +98,7 @@ def _kill_cgroup(path: str) -> tuple[int, ...]:
         for pid in pids:
             try:
                 os.kill(pid, signal.SIGKILL)
-            except (ProcessLookupError, PermissionError):  # go on with the others; the next scan reports any that survive
+            except ProcessLookupError, PermissionError:  # go on with the others; the next scan reports any that survive
                 continue
     return pids
 

@@ -117,7 +117,7 @@ class Access:
         if scheme.lower() == "basic" and level not in _WRITE_LEVELS:
             try:
                 return token_signing.digest_of(base64.b64decode(credentials, validate=True).decode("utf-8").partition(":")[2])
-            except (binascii.Error, ValueError):
+            except binascii.Error, ValueError:
                 return b""
         return None
 

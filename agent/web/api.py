@@ -6,7 +6,7 @@ import asyncio
 import re
 from collections.abc import Iterator
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from aiohttp import web
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
@@ -26,8 +26,6 @@ from agent.toolkit.threads import in_thread
 from agent.web.single_flight import CachedResponse, SingleFlight
 from agent.web.source import StatusSource
 from agent.web.streams import WRITE_TIMEOUT_S, Streams
-
-BodyT = TypeVar("BodyT", bound=BaseModel)
 
 WHO = web.RequestKey("who", str)
 """The client's identity, as the access rules determined it."""
@@ -254,7 +252,7 @@ def requester_of(request: web.Request, claimed: str) -> str:
     return f"{claimed_name} ({authenticated})" if claimed_name else authenticated
 
 
-async def json_body(kind: type[BodyT], request: web.Request) -> BodyT:
+async def json_body[BodyT: BaseModel](kind: type[BodyT], request: web.Request) -> BodyT:
     if request.content_type != "application/json":
         raise web.HTTPUnsupportedMediaType(text="expected the content type application/json")
     return parse_body(kind, await request.read())
@@ -269,14 +267,14 @@ def json_object(body: bytes) -> dict[str, Any] | None:
     return values if isinstance(values, dict) else None
 
 
-def parse_body(kind: type[BodyT], body: bytes) -> BodyT:
+def parse_body[BodyT: BaseModel](kind: type[BodyT], body: bytes) -> BodyT:
     values = json_object(body)
     if values is None:
         raise web.HTTPBadRequest(text="the body: expected a JSON object")
     return validated_body(kind, {key: value for key, value in values.items() if key not in CONDITION_KEYS})
 
 
-def validated_body(kind: type[BodyT], values: dict[str, Any]) -> BodyT:
+def validated_body[BodyT: BaseModel](kind: type[BodyT], values: dict[str, Any]) -> BodyT:
     validated = validate(kind, values, Section({}))
     if validated.model is None or validated.problems:
         first = validated.problems[0]

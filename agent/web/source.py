@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from agent.coordination.health_report import UptimeQuery
 from agent.monitoring.availability.report import UptimeReport
@@ -17,10 +17,8 @@ from agent.reporting.events import EventLog
 from agent.reporting.explanation import Explanation
 from agent.reporting.status import GateStatus, GroupStatus, HaStatus, StatusDocument
 from agent.reporting.usable_roles import UsableRoles
-
-if TYPE_CHECKING:
-    from agent.jobs.control import JobControl
-    from agent.traffic.split import TrafficSplit
+lazy from agent.jobs.control import JobControl
+lazy from agent.traffic.split import TrafficSplit
 
 
 class StatusSource(Protocol):

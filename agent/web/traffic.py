@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING
 
 from aiohttp import web
 from pydantic import Field
@@ -12,9 +11,7 @@ from agent.configuration.section import Name
 from agent.reporting.traffic_status import WeightsAccepted
 from agent.web.api import COORDINATOR_TIMEOUT_S, OperatorRequest, json_body, json_response, one_line, requester_of
 from agent.web.source import StatusSource
-
-if TYPE_CHECKING:
-    from agent.traffic.split import TrafficSplit
+lazy from agent.traffic.split import TrafficSplit
 
 
 class WeightsBody(OperatorRequest):

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from datetime import UTC
-from typing import TypeVar
 
 from aiohttp import web
 
@@ -24,8 +23,6 @@ MAX_PATTERN_LENGTH = 100
 MAX_HEADER_LENGTH = 1000
 PARAMETERS = ("period", "name", "label", "outages", "bars", "format")
 CSV_FORMATS = {"csv": subjects_csv, "outages-csv": outages_csv}
-
-T = TypeVar("T")
 
 
 async def read(source: StatusSource, single_flight: SingleFlight, request: web.Request) -> web.StreamResponse:
@@ -82,7 +79,7 @@ def _number(text: str, maximum: int) -> int:
     return int(text)
 
 
-def _parsed(parameter: str, parse: Callable[[], T]) -> T:
+def _parsed[T](parameter: str, parse: Callable[[], T]) -> T:
     try:
         return parse()
     except ValueError as error:

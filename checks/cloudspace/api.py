@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, Mapping
 from dataclasses import dataclass
-from typing import TypeVar
 from urllib.parse import urlencode
 
 from pydantic import TypeAdapter
@@ -25,7 +24,6 @@ PAGE_SIZE = 250
 MAX_PAGES = 1000
 MAX_ATTEMPTS = 10
 """The number of attempts for one request that the server throttles."""
-ItemT = TypeVar("ItemT")
 
 
 class RejectedError(ProbeFailed):
@@ -64,9 +62,9 @@ class ApiSession:
         self.first_response = self.first_response or response
         return response
 
-    async def items(
+    async def items[ItemT](
         self, resource: str, adapter: TypeAdapter[ObjectList[ItemT]], query: Mapping[str, str], *, from_cache: bool = False
-    ) -> AsyncGenerator[ItemT, None]:
+    ) -> AsyncGenerator[ItemT]:
         """Yield the Kubernetes objects of type `resource`, with one page in memory at a time.
 
         With `from_cache`, the API server answers from its cache, which reduces the load on etcd. The cache ignores the page size, so a

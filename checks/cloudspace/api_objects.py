@@ -4,12 +4,9 @@ from __future__ import annotations
 
 from dataclasses import field
 from datetime import datetime
-from typing import Generic, TypeVar
 
 from pydantic import Field
 from pydantic.dataclasses import dataclass as parsed
-
-ItemT = TypeVar("ItemT")
 
 
 @parsed(frozen=True)
@@ -31,7 +28,7 @@ class ListMetadata:
 
 
 @parsed(frozen=True)
-class ObjectList(Generic[ItemT]):
+class ObjectList[ItemT]:
     """One page of a list."""
 
     items: tuple[ItemT, ...]

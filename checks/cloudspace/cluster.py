@@ -255,7 +255,7 @@ async def _controller_silent_s(api: ApiSession) -> float | None:
         response = await api.get(CONTROLLER_LEASE, "get leases")
         lease = parse_json(_LEASE, response, api.http.name).spec
         silent_s = server_time_of(response, api.http.name) - lease.renewed.timestamp()
-    except (ProbeFailed, OSError):
+    except ProbeFailed, OSError:
         return None
     return silent_s if silent_s > lease.duration_s + LEASE_GRACE_S else None
 

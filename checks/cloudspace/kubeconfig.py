@@ -11,7 +11,7 @@ from __future__ import annotations
 import base64
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any
 from urllib.parse import quote
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, JsonValue, SecretStr, ValidationError
@@ -113,9 +113,6 @@ class _Kubeconfig(_Section):
     current_context: str = ""
 
 
-SectionT = TypeVar("SectionT", bound=_Section)
-
-
 def read_kubeconfig(path: Path, context: str | None = None) -> Access:
     """Return the cluster address and credentials of the named kubeconfig context, or of the current context.
 
@@ -152,7 +149,7 @@ def _select(text: bytes, context_name: str | None) -> tuple[_Cluster, _User]:
     return cluster, _find_entry(_User, config.users, "user", context.user) if context.user else _User()
 
 
-def _find_entry(model: type[SectionT], entries: tuple[_Entry | None, ...], kind: str, name: str) -> SectionT:
+def _find_entry[SectionT: _Section](model: type[SectionT], entries: tuple[_Entry | None, ...], kind: str, name: str) -> SectionT:
     matches = [(index, entry) for index, entry in enumerate(entries) if entry is not None and entry.name == name]
     if not matches:
         names = join_some(entry.name for entry in entries if entry is not None and entry.name)
@@ -163,7 +160,7 @@ def _find_entry(model: type[SectionT], entries: tuple[_Entry | None, ...], kind:
     return _validated(model, getattr(entry, kind), f"{kind}s", index, kind)
 
 
-def _validated(model: type[SectionT], value: object, *location: str | int) -> SectionT:
+def _validated[SectionT: _Section](model: type[SectionT], value: object, *location: str | int) -> SectionT:
     try:
         return model.model_validate(value)
     except ValidationError as error:
@@ -203,7 +200,7 @@ def _server_url(server: str) -> str:
     try:
         url = URL(server if "://" in server else f"https://{server}")
         is_valid = url.scheme in {"http", "https"} and _is_host(url.raw_host or "") and url.port != 0
-    except (ValueError, IndexError):
+    except ValueError, IndexError:
         is_valid = False
     if not is_valid:
         raise InvalidKubeconfigError("has an invalid server; expected a URL such as https://192.0.2.1:6443")

@@ -300,7 +300,7 @@ async def _raw_sqlstate(target: Target, address: str | None) -> str | Failure:
             kind, body = await _raw_startup(target, address)
     except OSError as error:
         return explain_os_error(error, target.name)
-    except (EOFError, ValueError):
+    except EOFError, ValueError:
         return garbage
     if kind == b"R":
         return ""
@@ -367,7 +367,7 @@ async def accepts_new_connections(connection: Connection, target: Target) -> boo
         if pgconn.ssl_in_use:
             return pgconn.server_version >= _MIN_GSS_VERSION and await _exchange(target, address, _GSS_REQUEST, lambda _: 1) in {b"G", b"N"}
         kind, body = await _raw_startup(target, address)
-    except (OSError, EOFError, ValueError):
+    except OSError, EOFError, ValueError:
         return False
     return kind == b"R" and body[:4] != _AUTHENTICATION_OK
 

@@ -12,7 +12,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 from checks.network import RESOLVER, ProbeFailed, Progress, Reason, Resolver
 from checks.postgres.client import Connection, Target, connect
@@ -21,8 +20,7 @@ RENEW_AFTER_RUNS = 24
 """Two minutes of runs at the usual interval, which makes the cost of logins negligible."""
 IDLE_LIMIT = 2
 """The number of idle connections kept for one server and user. It is two because two checks may run at the same time."""
-T = TypeVar("T")
-Query = Callable[[Connection], Awaitable[T]]
+type Query[T] = Callable[[Connection], Awaitable[T]]
 NewConnectionTest = Callable[[Connection, Target], Awaitable[bool]]
 _BROKEN = frozenset({Reason.CLOSED, Reason.STOPPING})
 _Key = tuple[int, Target]
@@ -113,7 +111,7 @@ class PooledConnection:
         self._target: Target | None = None
         self._closed = False
 
-    async def run(self, target: Target, progress: Progress, query: Query[T], resolver: Resolver = RESOLVER) -> T:
+    async def run[T](self, target: Target, progress: Progress, query: Query[T], resolver: Resolver = RESOLVER) -> T:
         """Run `query` on a pooled or a new connection, and return its result. Raises ProbeFailed; the caller enforces the deadline."""
         must_log_in = self._must_log_in or target != self._target or self.runs_since_login >= RENEW_AFTER_RUNS
         self._must_log_in = True
@@ -169,7 +167,7 @@ class PooledConnection:
         await _POOL.put(self, target, pooled)
         return None
 
-    async def _run_on(self, connection: Connection, target: Target, query: Query[T]) -> T:
+    async def _run_on[T](self, connection: Connection, target: Target, query: Query[T]) -> T:
         try:
             result = await query(connection)
         except BaseException:

@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import cache
-from typing import TypeVar
 
 from pydantic import TypeAdapter
 
@@ -19,7 +18,6 @@ from checks.postgres.client import Connection
 from checks.postgres.facts import FACTS_SQL, USABLE_CONNECTIONS_SQL, PostgresFacts, query_json
 from checks.postgres.maintenance import MAINTENANCE_SQL, MAX_TRANSACTION_AGE, MaintenanceFacts
 
-T = TypeVar("T")
 OPTIONAL_SHARE = 0.25
 """The share of the remaining time that an optional query may take."""
 
@@ -152,7 +150,7 @@ _SIZES = f"SELECT coalesce(json_object_agg(datname, pg_database_size(oid)), '{{}
 
 
 @cache
-def _adapter(kind: type[T]) -> TypeAdapter[T]:
+def _adapter[T](kind: type[T]) -> TypeAdapter[T]:
     """Return a cached adapter. It is built on first use, because an agent with a check worker imports this module but runs no query."""
     return TypeAdapter(kind)
 
@@ -179,7 +177,7 @@ async def read_database_sizes(connection: Connection, name: str, progress: Progr
     return await _read_optional(connection, _SIZES, name, progress, _adapter(dict[str, int | None]))
 
 
-async def _read_optional(connection: Connection, sql: str, name: str, progress: Progress, adapter: TypeAdapter[T]) -> T | None:
+async def _read_optional[T](connection: Connection, sql: str, name: str, progress: Progress, adapter: TypeAdapter[T]) -> T | None:
     limit_s = progress.remaining_s * OPTIONAL_SHARE
     try:
         return await query_json(connection, bounded_sql(sql, limit_s), progress.timeout_s, name, adapter)
@@ -209,7 +207,7 @@ def _replication_lag_s(facts: DeepFacts) -> float | None:
     return None if facts.replay_age_s is None else max(0.0, facts.replay_age_s)
 
 
-def _optional(read: Callable[[Statistics], T]) -> Callable[[DeepFacts], T | None]:
+def _optional[T](read: Callable[[Statistics], T]) -> Callable[[DeepFacts], T | None]:
     return lambda facts: None if facts.statistics is None else read(facts.statistics)
 
 

@@ -6,7 +6,6 @@ import ssl
 from contextlib import AbstractAsyncContextManager
 from importlib import import_module
 from pathlib import Path
-from typing import TypeVar
 
 from pydantic import SecretStr, model_validator
 
@@ -36,10 +35,7 @@ class AccessOptions(TlsCheckOptions):
         return self
 
 
-AccessT = TypeVar("AccessT", bound=AccessOptions)
-
-
-class AccessCheck(TargetCheck[AccessT]):
+class AccessCheck[AccessT: AccessOptions](TargetCheck[AccessT]):
     """A check that opens a new connection to one server on every run. Subclasses implement `_probe_target`."""
 
     def __init__(self, level: Level, options: AccessT, target: Target) -> None:

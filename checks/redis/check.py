@@ -263,7 +263,7 @@ async def _read_facts(session: Session, progress: Progress) -> MeasuredFacts:
     reply = await session.execute("INFO")
     try:
         return parse_measured(reply)
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         raise ProbeFailed(Reason.GARBAGE, f"{session.name} did not send a valid Redis response to INFO") from None
 
 

@@ -165,7 +165,7 @@ async def is_primary(server: Server, timeout_s: float) -> tuple[bool | None, str
         role = parse_info(await execute_once(server, timeout_s, "INFO")).role
     except ProbeFailed as error:
         return None if error.failure.reason in MAY_STILL_SERVE else False, error.failure.sentence
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return None, f"{server.target.name} did not send a valid Redis response"
     return role is Role.MASTER, f"{server.target.name} is {'the primary' if role is Role.MASTER else 'a replica'}"
 
@@ -174,6 +174,6 @@ async def _is_copying_to_a_replica(server: Server, timeout_s: float) -> bool:
     """A replica that is loading its copy is listed as online, but has not confirmed any offset."""
     try:
         replicas = parse_info(await execute_once(server, timeout_s, "INFO")).replicas
-    except (ProbeFailed, KeyError, ValueError):
+    except ProbeFailed, KeyError, ValueError:
         return False
     return any(not replica.is_online or not replica.offset_bytes for replica in replicas)

@@ -39,7 +39,7 @@ async def read_facts(session: Session, master: str) -> SentinelFacts:
     refusal = "" if not isinstance(quorum_reply, Refused) else clean(quorum_reply.text)
     try:
         return parse_facts(address, master_reply, replicas, info, refusal)
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         raise ProbeFailed(Reason.GARBAGE, f"{session.name} did not send a valid Sentinel response") from None
 
 
@@ -48,7 +48,7 @@ async def read_master_names(session: Session) -> list[str]:
     (reply,) = await session.pipeline(("SENTINEL", "MASTERS"))
     try:
         return sorted(parse_pairs(master)["name"] for master in reply)[:MAX_MASTERS] if isinstance(reply, list) else []
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         return []
 
 

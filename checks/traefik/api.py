@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import TypeVar
 
 from pydantic import TypeAdapter
 
@@ -16,10 +15,9 @@ from checks.traefik.facts import Router, Service, State
 
 MAX_PAGES = 50
 """Lists come in pages of 100 entries. A longer list than this is reported as too long to read."""
-T = TypeVar("T")
 
 
-async def read_list(session: HttpSession, path: str, adapter: TypeAdapter[tuple[T, ...]]) -> tuple[T, ...]:
+async def read_list[T](session: HttpSession, path: str, adapter: TypeAdapter[tuple[T, ...]]) -> tuple[T, ...]:
     """Return the entries of all pages of a list."""
     entries: list[T] = []
     page = 1
@@ -34,7 +32,7 @@ async def read_list(session: HttpSession, path: str, adapter: TypeAdapter[tuple[
     raise ProbeFailed(Reason.LOCAL, f"{session.name} has more than {len(entries)} entries under {path}, which is too many to read")
 
 
-def parse(adapter: TypeAdapter[T], response: HttpResponse, name: str) -> T:
+def parse[T](adapter: TypeAdapter[T], response: HttpResponse, name: str) -> T:
     """Return the response as a typed value. Raises ProbeFailed for an error status or an invalid body."""
     if response.status in {401, 403}:
         raise login_failure(response, name)

@@ -17,7 +17,7 @@ from functools import partial
 from http.client import responses
 from pathlib import Path
 from time import monotonic, time
-from typing import Annotated, ClassVar, TypeVar
+from typing import Annotated, ClassVar
 
 import aiohttp
 from pydantic import AfterValidator, Field, SecretStr, TypeAdapter, model_validator
@@ -63,7 +63,6 @@ _REJECTIONS = frozenset({Cause.PERMISSION_DENIED, Cause.ENDPOINT_NOT_FOUND, Caus
 _GRACE_S = 0.2
 """Each part enforces the deadline itself. This is extra time for combining their results."""
 
-T = TypeVar("T")
 FactsAndFindings = tuple[TraefikFacts, list[Finding]]
 
 
@@ -223,7 +222,7 @@ edge:
     async def _probe(self, timeout_s: float, progress: Progress) -> Result:
         options = self.options
 
-        async def part(target: str, read: Callable[[Progress], Awaitable[T]]) -> T | Failure:
+        async def part[T](target: str, read: Callable[[Progress], Awaitable[T]]) -> T | Failure:
             own = Progress(progress.log, started=progress.started, timeout_s=timeout_s)
             return await attempt(target, timeout_s, own, read(own), spent_s=own.elapsed_s)
 

@@ -13,7 +13,6 @@ from collections.abc import Iterable, Iterator
 from yarl import URL
 
 from agent.toolkit.clients.http_response import HttpResponse
-from agent.toolkit.connections import abort
 from agent.toolkit.security.tls import Tls
 from checks.base import CheckOptions
 from checks.findings import Cause, Finding, degraded, unhealthy
@@ -78,7 +77,7 @@ async def _handshake(address: str, name: str, port: int, context: ssl.SSLContext
         tls: ssl.SSLObject = writer.get_extra_info("ssl_object")
         return dict(tls.getpeercert() or {}), tls.getpeercert(binary_form=True) or b""
     finally:
-        abort(writer.transport)
+        writer.transport.abort()
 
 
 def expiry_findings(

@@ -53,7 +53,7 @@ def parse(text: str, name: str) -> Metrics:
     """Parse the RELOADED and NOT_AFTER metrics. Raises ProbeFailed if the text is invalid or has no reload time."""
     try:
         samples = [sample for family in text_string_to_metric_families(text) for sample in family.samples]
-    except (ValueError, KeyError, IndexError):
+    except ValueError, KeyError, IndexError:
         raise ProbeFailed(Reason.GARBAGE, f"{name} did not return valid Prometheus metrics") from None
     reloaded = [sample.value for sample in samples if sample.name == RELOADED]
     if not reloaded:

@@ -4,8 +4,6 @@
 a single package fits several Debian and Ubuntu releases and survives an upgrade between them.
 """
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import os
@@ -95,9 +93,9 @@ def _build_venv(venv: Path, scratch: Path, pythons: tuple[str, ...], machine: st
     _hardlink_duplicates(venv / "lib")
     (venv / "bin").mkdir()
     (venv / "bin/python3").symlink_to("/usr/bin/python3")
-    (venv / "bin/quorate").write_text(LAUNCHER, encoding="utf-8")
+    (venv / "bin/quorate").write_text(LAUNCHER)
     (venv / "bin/quorate").chmod(0o755)
-    (venv / "pyvenv.cfg").write_text("home = /usr/bin\ninclude-system-site-packages = false\n", encoding="utf-8")
+    (venv / "pyvenv.cfg").write_text("home = /usr/bin\ninclude-system-site-packages = false\n")
 
 
 def _hardlink_duplicates(libraries: Path) -> None:
@@ -118,16 +116,16 @@ def _install_system_files(tree: Path) -> None:
     program.symlink_to("/opt/quorate/bin/quorate")
     shutil.copytree(ROOT / "config/systemd", tree / "lib/systemd/system")
     for path, source in CONFFILES.items():
-        _write(tree / path, (ROOT / source).read_text(encoding="utf-8"))
+        _write(tree / path, (ROOT / source).read_text())
     hook = tree / "usr/lib/quorate/adopt-servers"
-    _write(hook, (ROOT / "config/debian/adopt-servers").read_text(encoding="utf-8"))
+    _write(hook, (ROOT / "config/debian/adopt-servers").read_text())
     hook.chmod(0o755)
     _write(tree / "usr/share/bash-completion/completions/quorate", completion_script(Shell.BASH))
     _write(tree / "usr/share/man/man1/quorate.1", manual(__version__))
     documents = tree / "usr/share/doc/quorate"
     for name in ("README.md", "CHANGELOG.md"):
-        _write(documents / name, (ROOT / name).read_text(encoding="utf-8"))
-    _write(documents / "copyright", (ROOT / "LICENSE").read_text(encoding="utf-8"))
+        _write(documents / name, (ROOT / name).read_text())
+    _write(documents / "copyright", (ROOT / "LICENSE").read_text())
     for name in ("docs", "alerts", "grafana", "config/ansible", "config/examples", "config/catalog", "config/consul", "config/kubernetes"):
         shutil.copytree(ROOT / name, documents / name)
 
@@ -144,20 +142,20 @@ def _write_control(tree: Path, pythons: tuple[str, ...], architecture: str) -> N
         "OLDEST": min(pythons, key=lambda python: tuple(map(int, python.split(".")))),
         "BEYOND": f"{major}.{minor + 1}",
     }
-    text = (ROOT / "config/debian/control").read_text(encoding="utf-8")
+    text = (ROOT / "config/debian/control").read_text()
     for name, value in fields.items():
         text = text.replace(f"@{name}@", value)
     _write(control / "control", text)
     _write(control / "conffiles", "".join(f"/{path}\n" for path in CONFFILES))
     _write(control / "triggers", "interest-noawait /usr/bin/python3\n")
     for name in SCRIPTS:
-        _write(control / name, (ROOT / "config/debian" / name).read_text(encoding="utf-8"))
+        _write(control / name, (ROOT / "config/debian" / name).read_text())
         (control / name).chmod(0o755)
 
 
 def _write(path: Path, text: str) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
-    path.write_text(text, encoding="utf-8")
+    path.write_text(text)
 
 
 def _run(*command: str) -> str:

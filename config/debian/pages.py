@@ -1,7 +1,5 @@
 """Generates the manual page from the command definitions."""
 
-from __future__ import annotations
-
 from agent.cli.commands.completion_command import commands_of
 from agent.cli.main import full_command_group
 

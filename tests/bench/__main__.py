@@ -10,8 +10,6 @@ runs in the repository, and generates the comparison in docs/measurements.md fro
 The exit code is 0 for success, 1 if a cell lacks runs, 64 for invalid usage, 70 if this machine cannot run it, and 130 if interrupted.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

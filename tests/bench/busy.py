@@ -4,8 +4,6 @@ One lab goes through all the faults, and is healthy again before each. Every run
 `--publish` stores a complete set of runs in the repository, and generates the README's table from it. It needs root and an idle machine.
 """
 
-from __future__ import annotations
-
 import argparse
 import datetime as dt
 import random

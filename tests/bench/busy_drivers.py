@@ -1,7 +1,5 @@
 """The drivers of the benchmarks with a busy database. All contenders get the same lab: hosts, disks, data, load and client."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from abc import ABC, abstractmethod
@@ -197,7 +195,7 @@ class BusyPatroni(BusyDriver):
         config = patroni.configuration(host.name, host.address, settings, server.data_dir, server.bin_dir, is_sync=self.contender.is_sync)
         config["bootstrap"]["dcs"]["postgresql"] = {"use_pg_rewind": True, "parameters": BUSY_SETTINGS}
         config["postgresql"] |= {"config_dir": str(server.config_dir), "pgpass": str(host.directory / "pgpass")}
-        _config_file(host).write_text(json.dumps(config), encoding="utf-8")
+        _config_file(host).write_text(json.dumps(config))
         chown_tree(disk_path(host.directory, Disk.DATA), 0, 0)  # `as_postgres` maps root
         if host.name == LEADER:
             (server.data_dir / "standby.signal").unlink()

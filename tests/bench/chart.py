@@ -3,8 +3,6 @@
 The chart has its own background, so it is legible even where the page's theme differs from the colour scheme that the browser reports.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from html import escape

@@ -4,8 +4,6 @@ quorate and Patroni each run in both modes, in the lab's busy profile without it
 has less than MIN_SHARE of Patroni's transactions per second. It needs root and an idle machine.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import os
@@ -49,7 +47,7 @@ def stop_the_load(client: Host) -> None:
     client.stop_unit("load")
     for pid in client.processes():
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):
-            if Path(f"/proc/{pid}/comm").read_text(encoding="utf-8") == "pgbench\n":
+            if Path(f"/proc/{pid}/comm").read_text() == "pgbench\n":
                 os.kill(pid, signal.SIGKILL)
 
 

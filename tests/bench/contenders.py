@@ -4,8 +4,6 @@ Every class of settings has `period_s`, the interval of the tool's loop, over wh
 after which the tool regards an unresponsive primary as dead.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Each run is the lab's scenario `service_killed`. The client's longest outage is 
 shows how busy the machine was during that outage. With `--beside`, the runs of both versions alternate. It needs root and an idle machine.
 """
 
-from __future__ import annotations
-
 import argparse
 import itertools
 import json
@@ -44,11 +42,11 @@ Ticks = dict[float, tuple[int, int]]
 
 
 def write_scenario(version: str, file: Path) -> None:
-    scenario = yaml.safe_load(SCENARIO.read_text(encoding="utf-8"))
+    scenario = yaml.safe_load(SCENARIO.read_text())
     scenario["database"] = "fresh"
     if version != THIS_CHECKOUT:
         scenario["before"] = [{"host": "h1", "shell": shlex.join(["start_with_release", version])}]
-    file.write_text(yaml.safe_dump(scenario), encoding="utf-8")
+    file.write_text(yaml.safe_dump(scenario))
 
 
 def run(version: str, logs: Path) -> Ticks:
@@ -68,7 +66,7 @@ def run(version: str, logs: Path) -> Ticks:
 def profile(logs: Path, ticks: Ticks) -> dict[str, float]:
     writes_s = [row.at_ns / 1e9 for row in read_ledger((logs / "client/ledger").read_text(encoding="ascii"))]
     began_s, ended_s = max(itertools.pairwise(writes_s), key=lambda gap: gap[1] - gap[0])
-    lines = (line for log in logs.glob("*/agent.log") for line in log.read_text(encoding="utf-8").splitlines())
+    lines = (line for log in logs.glob("*/agent.log") for line in log.read_text().splitlines())
     events = sorted((record["fields"]["boot_s"], record["event"]) for record in map(json.loads, lines) if record["event"] in STEPS)
     figures = {}
     last_s = began_s

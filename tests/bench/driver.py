@@ -1,7 +1,5 @@
 """The interface of a contender's driver, so that one loop can run all contenders."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Selects the driver and the environment for a contender. Programs are looked up here, so the drivers contain no paths."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.bench.contenders import (

@@ -1,7 +1,5 @@
 """Prometheus's exporters, which quorate's checks are compared with, and a client that scrapes them as Prometheus does."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import time
@@ -43,7 +41,7 @@ def start_blackbox(supervisor: Supervisor, directory: Path, name: str) -> str:
     """Start blackbox_exporter as the program `name`, and return its address."""
     address = f"127.0.0.1:{free_port()}"
     config = directory / f"{name}.yaml"
-    config.write_text(yaml.safe_dump({"modules": MODULES}), encoding="utf-8")
+    config.write_text(yaml.safe_dump({"modules": MODULES}))
     command = [str(BLACKBOX.find()), f"--config.file={config}", f"--web.listen-address={address}"]
     supervisor.start(Program(name, command, directory / f"{name}.log"))
     return address

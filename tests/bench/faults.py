@@ -1,7 +1,5 @@
 """The faults that the benchmark injects on the primary's host. They are the same for every contender."""
 
-from __future__ import annotations
-
 import enum
 
 

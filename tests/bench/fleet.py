@@ -7,8 +7,6 @@ Writes are the entries of Consul's Raft log.
 CPU time, traffic and writes are too low if the machine cannot keep up. The last rows therefore show whether the agents kept their cadence.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import base64

@@ -3,8 +3,6 @@
 The old primary has completed its shutdown and the successor has all its WAL before the promotion. The first commit waits for a standby.
 """
 
-from __future__ import annotations
-
 import shlex
 import signal
 import struct

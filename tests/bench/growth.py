@@ -8,8 +8,6 @@ processes.
 It needs root, and exits with 1 if the memory grows by more than 10 kB a minute in the second half of the run.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib
@@ -71,7 +69,7 @@ async def running_server(counts: Counter[str]) -> AsyncIterator[None]:
 
 
 def configure(cluster: Cluster, reloads: int) -> None:
-    config = yaml.safe_load(cluster.config_file.read_text(encoding="utf-8"))
+    config = yaml.safe_load(cluster.config_file.read_text())
     postgres = config["checks"][f"{NODE}-deep"] | {"every": f"{EVERY_S}s"}
     checks = {f"{NODE}-deep": postgres}
     for number in range(1, CHECKS):
@@ -84,17 +82,17 @@ def configure(cluster: Cluster, reloads: int) -> None:
     config["notifications"] = {"ops": {"webhook": {"url": f"http://127.0.0.1:{PORT}/notify"}, "after": "3s", "at_most": limit}}
     for group in config["groups"].values():
         group["lease"] = {"ttl": "30s"}  # so that other work on the machine causes no failover
-    cluster.config_file.write_text(yaml.safe_dump(config), encoding="utf-8")
+    cluster.config_file.write_text(yaml.safe_dump(config))
 
 
 def add_redis(cluster: Cluster) -> RedisGroup:
     """Add a Redis group to the cluster's configuration. The result only stops its servers."""
     (folder := cluster.directory / "redis").mkdir()
     servers = RedisGroup(require_part("Redis"), folder, {}, {"fence": ["seal", "watchdog"]})
-    (group,) = yaml.safe_load((folder / "quorate.yaml").read_text(encoding="utf-8"))["groups"].values()
-    config = yaml.safe_load(cluster.config_file.read_text(encoding="utf-8"))
+    (group,) = yaml.safe_load((folder / "quorate.yaml").read_text())["groups"].values()
+    config = yaml.safe_load(cluster.config_file.read_text())
     config["groups"]["queue"] = {**group, "members": dict(zip(MEMBERS, group["members"].values(), strict=True))}
-    cluster.config_file.write_text(yaml.safe_dump(config), encoding="utf-8")
+    cluster.config_file.write_text(yaml.safe_dump(config))
     return servers
 
 

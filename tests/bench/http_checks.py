@@ -7,8 +7,6 @@ clients keep their connections and ask for no compression. They simulate Prometh
 quorate is counted in full: scheduling, rise and fall, history and metrics, and on a node in a group also the check worker and the group.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import operator
@@ -99,7 +97,7 @@ class Bench:
 
         before = totals()
         await asyncio.sleep(duration_s)
-        return {name: Round(*map(operator.sub, after, before[name])) for name, after in totals().items()}
+        return {name: Round(*map(operator.sub, after, before[name], strict=True)) for name, after in totals().items()}
 
 
 async def is_ready(contender: Contender) -> bool:

@@ -1,7 +1,5 @@
 """The HTTP server that the checks of a benchmark request."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools
@@ -30,7 +28,7 @@ class Target:
                 self.requests[name] += 1
                 self.connections[name] += number == 0
                 writer.write(RESPONSE)
-        except (asyncio.IncompleteReadError, ConnectionError):
+        except asyncio.IncompleteReadError, ConnectionError:
             writer.close()
 
 

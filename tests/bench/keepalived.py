@@ -3,8 +3,6 @@
 The script requests the same page as the clients and as quorate's check. A killed service is not restarted.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os
@@ -77,7 +75,7 @@ class Keepalived(LabPeerDriver):
         eventually(lambda: self.lab.primary() is self.lab.hosts[LEADER], START_TIMEOUT_S, "the first host has the address")
         others = [host for host in self.lab.members() if host.name != LEADER]
         eventually(
-            lambda: all(BACKUP_STATE_MESSAGE in _log_file(host).read_text(encoding="utf-8") for host in others),
+            lambda: all(BACKUP_STATE_MESSAGE in _log_file(host).read_text() for host in others),
             START_TIMEOUT_S,
             "the other is a backup",
         )
@@ -93,10 +91,10 @@ class Keepalived(LabPeerDriver):
         directory = _keepalived_dir(host)
         directory.mkdir()
         file = directory / "keepalived.conf"
-        file.write_text(configuration(self._settings, is_preferred=host.name == LEADER), encoding="utf-8")
+        file.write_text(configuration(self._settings, is_preferred=host.name == LEADER))
         config_test = host.host.run([str(self._binary), f"--config-test={directory / 'test.log'}", "--use-file", str(file)])
         if config_test.returncode != 0:  # otherwise it would run with different settings than the table states
-            raise LabFailed(f"keepalived rejects its configuration: {(directory / 'test.log').read_text(encoding='utf-8')[-500:]}")
+            raise LabFailed(f"keepalived rejects its configuration: {(directory / 'test.log').read_text()[-500:]}")
         options = ["--vrrp", "--dont-fork", "--log-console", "--log-detail", "--use-file", str(file)]
         pids = ["--pid", str(directory / "pid"), "--vrrp_pid", str(directory / "vrrp.pid")]  # all hosts share one file system
         host.host.start_unit(

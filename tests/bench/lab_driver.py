@@ -5,8 +5,6 @@ every contender. quorate runs this way for every service, and so do the other to
 directories (see testbed.py).
 """
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Sequence
 from pathlib import Path

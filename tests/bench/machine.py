@@ -1,7 +1,5 @@
 """Describes the machine and the versions that the benchmark runs on."""
 
-from __future__ import annotations
-
 import os
 import platform
 import re

@@ -1,7 +1,5 @@
 """The programs that each contender needs. tests/install/needs.py obtains them."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from pathlib import Path

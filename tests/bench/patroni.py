@@ -4,8 +4,6 @@ Patroni is set up as its documentation describes. Each host runs one, which uses
 watchdog device, because this machine has none and Patroni does not require one by default.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -89,7 +87,7 @@ class Patroni(PostgresPeerDriver):
         directory.mkdir()
         file = directory / "patroni.yml"
         config = configuration(host.name, host.address, self._settings, directory / "data", self.testbed.bin_dir, is_sync=self._is_sync)
-        file.write_text(json.dumps(config), encoding="utf-8")
+        file.write_text(json.dumps(config))
         host.start_unit("patroni", [*as_postgres(), str(self._program), str(file)], directory / "patroni.log")
 
     def _is_healthy(self) -> bool:

@@ -1,7 +1,5 @@
 """What quorate replaces, for the benchmark of resource usage: Patroni, postgres_exporter and blackbox_exporter, all with their defaults."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
@@ -54,7 +52,7 @@ def _start_patroni(supervisor: Supervisor, directory: Path, name: str, consul_ur
     config = patroni.configuration(name, ADDRESSES[name], PatroniSettings(), directory / name, POSTGRES_BIN, is_sync=True)
     config["consul"] = {"url": consul_url, "checks": []}
     file = directory / f"{name}.yaml"
-    file.write_text(json.dumps(config), encoding="utf-8")
+    file.write_text(json.dumps(config))
     supervisor.start(Program(name, [*as_postgres(), str(require_part("Patroni")), str(file)], directory / f"{name}.log"))
 
 

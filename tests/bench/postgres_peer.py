@@ -1,7 +1,5 @@
 """The base class for the drivers of other Postgres failover tools. They run on a testbed, and are queried with psql."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Sequence
 from pathlib import Path

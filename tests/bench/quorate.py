@@ -1,7 +1,5 @@
 """quorate's driver: the lab as its own tests use it, with the same faults, client and Consul as the other tools."""
 
-from __future__ import annotations
-
 from tests.bench.contenders import Contender, QuorateSettings
 from tests.bench.lab_driver import LabDriver, consul_with, scenario_of
 from tests.lab.engines.service import ServiceLab

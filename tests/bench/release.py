@@ -1,7 +1,5 @@
 """Provides the code of an earlier commit, so that a benchmark can measure it beside this checkout."""
 
-from __future__ import annotations
-
 import compileall
 import contextlib
 import subprocess

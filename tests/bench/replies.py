@@ -5,8 +5,6 @@ changes nothing else, so both columns come from the same servers in turn. The ex
 idle machine.
 """
 
-from __future__ import annotations
-
 import argparse
 import statistics
 import sys

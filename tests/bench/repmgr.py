@@ -4,8 +4,6 @@ It is set up for automatic failover as its documentation describes. Postgres is 
 unit. repmgrd uses no Consul, lease or fencing.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.bench.contenders import RepmgrSettings
@@ -55,7 +53,7 @@ class Repmgr(PostgresPeerDriver):
         for host in self.testbed.hosts.values():
             self._host_dir(host).mkdir()
             text = configuration(host, self._settings, self._host_dir(host) / "data", self.testbed.bin_dir)
-            (self._host_dir(host) / "repmgr.conf").write_text(text, encoding="utf-8")
+            (self._host_dir(host) / "repmgr.conf").write_text(text)
         self._start_primary(self.testbed.hosts[LEADER])
         standbys = [host for name, host in self.testbed.hosts.items() if name != LEADER]
         for host in standbys:
@@ -78,7 +76,7 @@ class Repmgr(PostgresPeerDriver):
         data_dir = self._host_dir(host) / "data"
         self._run(host, str(self.testbed.bin_dir / "initdb"), "-U", "postgres", "-A", "trust", "-k", "-E", "UTF8", "-D", str(data_dir))
         settings = {**POSTGRES_SETTINGS, "shared_preload_libraries": "repmgr"}
-        with (data_dir / "postgresql.conf").open("a", encoding="utf-8") as file:
+        with (data_dir / "postgresql.conf").open("a") as file:
             file.write("".join(f"{name} = '{value}'\n" for name, value in settings.items()))
         (data_dir / "pg_hba.conf").write_text("".join(f"{line}\n" for line in HBA), encoding="ascii")
         self._start_postgres(host)
@@ -102,9 +100,9 @@ class Repmgr(PostgresPeerDriver):
         with log.open("ab") as file:
             exit_code = host.popen([*as_postgres(), *command], stdout=file, stderr=file).wait(START_TIMEOUT_S)
         if exit_code != 0:
-            raise LabFailed(f"{host.name}: {' '.join(command[:1] + command[-2:])}: {log.read_text(encoding='utf-8')[-500:]}")
+            raise LabFailed(f"{host.name}: {' '.join(command[:1] + command[-2:])}: {log.read_text()[-500:]}")
 
     def _is_monitoring(self, host: Host) -> bool:
         log = self._host_dir(host) / "repmgrd.log"
-        text = log.read_text(encoding="utf-8", errors="replace") if log.exists() else ""
+        text = log.read_text(errors="replace") if log.exists() else ""
         return MONITORING_MESSAGE in text or MONITORING_UPSTREAM_MESSAGE in text

@@ -1,7 +1,5 @@
 """Generates the README's failover times and the manual's comparison from the published results. Pure; tests/tidy/generate.py applies it."""
 
-from __future__ import annotations
-
 import statistics
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import PurePosixPath

@@ -8,8 +8,6 @@ requests that Prometheus and the web UI make. It needs root, and exits with 1 if
 each check. Every group has its own Consul server.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib
@@ -75,7 +73,7 @@ def workers_of(agent_pid: int) -> list[int]:
 
 def configure(cluster: Cluster, consul_url: str, target: Target, count: int) -> None:
     add_consul_and_checks(cluster, (consul_url,), 0)
-    config = yaml.safe_load(cluster.config_file.read_text(encoding="utf-8"))
+    config = yaml.safe_load(cluster.config_file.read_text())
     checks = {}
     for name in MEMBERS[:2]:
         kinds = (config["checks"][f"{name}-deep"], {"type": "http", "url": f"{target.url}/"}, {"type": "tcp", "address": target.address})
@@ -85,7 +83,7 @@ def configure(cluster: Cluster, consul_url: str, target: Target, count: int) -> 
     config["checks"] = checks
     for group in config["groups"].values():
         group.pop("lease", None)
-    cluster.config_file.write_text(yaml.safe_dump(config), encoding="utf-8")
+    cluster.config_file.write_text(yaml.safe_dump(config))
 
 
 @contextlib.asynccontextmanager

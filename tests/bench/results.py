@@ -4,8 +4,6 @@ Each run is appended to a log at once, so that an interrupted benchmark resumes.
 the README and the manual are generated from it.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -119,7 +117,7 @@ def load_runs(directory: Path) -> list[Run]:
     return load_runs_of(Run, directory)
 
 
-def load_runs_of(kind: type[R], directory: Path) -> list[R]:
+def load_runs_of[R: (Run, TroubleRun)](kind: type[R], directory: Path) -> list[R]:
     """Return all runs saved in this directory. An incomplete last line is ignored."""
     file = directory / FILE
     content = file.read_bytes() if file.exists() else b""
@@ -129,7 +127,7 @@ def load_runs_of(kind: type[R], directory: Path) -> list[R]:
 def publish(results: Published | PublishedTrouble, file: Path = PUBLISHED) -> None:
     """Write the results as JSON, with one run on each line."""
     runs = ",\n".join(json.dumps(to_json(run)) for run in results.runs)
-    file.write_text(f'{{"machine": {json.dumps(to_json(results.machine))}, "runs": [\n{runs}\n]}}\n', encoding="utf-8")
+    file.write_text(f'{{"machine": {json.dumps(to_json(results.machine))}, "runs": [\n{runs}\n]}}\n')
 
 
 def published_trouble() -> PublishedTrouble:

@@ -3,8 +3,6 @@
 The figures are computed by tests/lab/measurement/measures.py from what the client recorded.
 """
 
-from __future__ import annotations
-
 import datetime as dt
 import itertools
 import random

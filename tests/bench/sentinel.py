@@ -4,8 +4,6 @@ Redis has the lab's settings and is not restarted (see tests/lab/engines/sentine
 directly, without querying the Sentinels.
 """
 
-from __future__ import annotations
-
 from tests.bench.contenders import SentinelSettings
 from tests.bench.driver import START_TIMEOUT_S
 from tests.bench.lab_driver import LabPeerDriver

@@ -1,7 +1,5 @@
 """Runs agents whose groups have no service behind them, for the benchmarks that measure the agents themselves."""
 
-from __future__ import annotations
-
 import contextlib
 import sys
 import tempfile
@@ -33,7 +31,7 @@ class ServiceAgents:
         file = self.directory / f"{node}.yaml"
         quorate = [sys.executable, "-m", "agent"]
         state.mkdir(parents=True, mode=0o700)
-        file.write_text(yaml.safe_dump({"state_dir": str(state.parent), **configuration}), encoding="utf-8")
+        file.write_text(yaml.safe_dump({"state_dir": str(state.parent), **configuration}))
         if "groups" in configuration:
             watchdog = [*quorate, "watchdog", "--state-dir", str(state)]
             self.supervisor.start(Program(f"watchdog {node}", watchdog, self.directory / f"{node}.watchdog.log", self.environment))
@@ -43,7 +41,7 @@ class ServiceAgents:
     def pid(self, name: str) -> int:
         """Return the pid of a program, and assert that it has never restarted."""
         program = self.supervisor.programs[name]
-        assert not program.restarts, f"{name} has exited:\n{program.log.read_text(encoding='utf-8')[-2000:]}"
+        assert not program.restarts, f"{name} has exited:\n{program.log.read_text()[-2000:]}"
         assert program.pid is not None
         return program.pid
 

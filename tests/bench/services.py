@@ -1,7 +1,5 @@
 """The services that the benchmark fails over. Each has its own contenders and its own table."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

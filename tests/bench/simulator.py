@@ -3,8 +3,6 @@
 It uses one process and the same seeds each time. `--profile` also shows where the time goes, which makes it about 50 % slower.
 """
 
-from __future__ import annotations
-
 import argparse
 import cProfile
 import io

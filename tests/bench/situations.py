@@ -1,7 +1,5 @@
 """Trouble that passes by itself. Each kind is a function that causes it, waits, and ends it. It is the same for every contender."""
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Callable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Formats runs as the comparison table of one service, and determines where another tool does better than quorate. Pure."""
 
-from __future__ import annotations
-
 import math
 import statistics
 import textwrap

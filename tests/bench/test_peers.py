@@ -1,7 +1,5 @@
 """One real run under each tool, through the command line of `make bench`. It asserts no duration."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -3,8 +3,6 @@
 It is built on tests/lab, and serves one run. Postgres has the lab's settings. The hosts exit with this process.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import json
@@ -69,7 +67,7 @@ class HostedServer(ConsulServer):
     def start(self) -> None:
         self.plan.directory.mkdir(parents=True, exist_ok=True)
         file = self.plan.directory / "consul.json"
-        file.write_text(json.dumps(self.plan.configuration()), encoding="utf-8")
+        file.write_text(json.dumps(self.plan.configuration()))
         command = [str(self.plan.binary), "agent", f"-config-file={file}"]
         self._host.start_unit("consul", command, self.log, {"GOMAXPROCS": "2"})
         self._started = True
@@ -111,7 +109,7 @@ class Testbed:
             members={name: f"{conninfo} options='-c synchronous_commit=local'" for name, conninfo in members.items()},
         )
         file = self.client_dir / "plan.json"
-        file.write_text(json.dumps(asdict(plan)), encoding="utf-8")
+        file.write_text(json.dumps(asdict(plan)))
         self.client.start_unit(
             "client",
             [sys.executable, "-m", "tests.lab.measurement.postgres_client", str(file)],
@@ -168,7 +166,7 @@ def kill_postgres(host: Host) -> None:
     for _ in range(3):
         for pid in host.processes():
             with contextlib.suppress(OSError):
-                if Path(f"/proc/{pid}/comm").read_text(encoding="utf-8").strip() in {"postgres", "postmaster"}:
+                if Path(f"/proc/{pid}/comm").read_text().strip() in {"postgres", "postmaster"}:
                     os.kill(pid, signal.SIGKILL)
                     killed += 1
     if not killed:

@@ -1,7 +1,5 @@
 """Counts a benchmark's network traffic, in a network namespace of its own. All counts include the TCP/IP headers."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys

@@ -4,8 +4,6 @@ One lab goes through all the situations, and is healthy again before each. Every
 Each option that selects something can be repeated. It needs root and an idle machine.
 """
 
-from __future__ import annotations
-
 import argparse
 import datetime as dt
 import itertools

@@ -1,7 +1,5 @@
 """Formats the runs of passing trouble for the terminal, the README and the manual. Pure."""
 
-from __future__ import annotations
-
 import itertools
 import math
 import statistics

@@ -4,8 +4,6 @@ One agent runs 500 (or CHECKS) tcp checks every 5 s, with the history of tests/u
 code is 1 if a figure differs from the independent calculation there, or if a median is above 1 s.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os
@@ -88,10 +86,10 @@ async def main() -> int:
     async with await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1", 0, backlog=1024) as target:
         with tempfile.TemporaryDirectory(prefix="q-uptime-") as name:
             config = configure(Path(name), {"n1": address}, target.sockets[0].getsockname()[1], generated.count)
-            settings = yaml.safe_load(config.read_text(encoding="utf-8"))
+            settings = yaml.safe_load(config.read_text())
             for number, check in enumerate(settings["checks"].values()):
                 check.update(objective=f"{OBJECTIVE:.1%}", labels={"team": f"team-{number % 7}"})
-            config.write_text(yaml.safe_dump(settings), encoding="utf-8")
+            config.write_text(yaml.safe_dump(settings))
             state_dir = Path(name, "state", "n1")
             state_dir.mkdir(0o700, parents=True)
             await generated.record(state_dir)

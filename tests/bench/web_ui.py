@@ -4,8 +4,6 @@ Three agents each run 500 (or CHECKS) tcp checks every 5 s, of which one in twen
 and then searches the list. Each figure includes the frame that shows the result.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import statistics
@@ -52,7 +50,7 @@ def configure(directory: Path, api: dict[str, str], port: int, count: int) -> Pa
         "checks": {f"check-{number}": {"type": "tcp", "address": addresses[number % 20 == 0], "every": "5s"} for number in range(count)},
     }
     config = directory / "quorate.yaml"
-    config.write_text(yaml.safe_dump(settings), encoding="utf-8")
+    config.write_text(yaml.safe_dump(settings))
     return config
 
 

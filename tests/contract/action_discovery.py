@@ -1,7 +1,5 @@
 """Finds every action that a package in `actions` defines, so that a contract suite can verify that it covers all of them."""
 
-from __future__ import annotations
-
 import importlib
 import inspect
 import pkgutil

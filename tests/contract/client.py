@@ -1,7 +1,5 @@
 """A separate process that uses the same coordinator and prints what it did: `python -m tests.contract.client ADDRESS TASK ARGUMENT`."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

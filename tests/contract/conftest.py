@@ -1,7 +1,5 @@
 """The coordinators that the contract suite runs on. To add one, add its name to FACTORIES and handle its type in client.py."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re
@@ -77,9 +75,7 @@ def consul_with_acl() -> Iterator[Callable[[], CoordinatorFactory]]:
 
         def make() -> CoordinatorFactory:
             prefix = f"test-{secrets.token_hex(6)}"
-            return _consul_factory(
-                cluster, prefix, cluster.create_token(POLICY.read_text(encoding="utf-8").replace("quorate/", f"{prefix}/"))
-            )
+            return _consul_factory(cluster, prefix, cluster.create_token(POLICY.read_text().replace("quorate/", f"{prefix}/")))
 
         yield make
 

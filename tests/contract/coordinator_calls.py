@@ -1,7 +1,5 @@
 """Helpers that call a coordinator with a timeout and assert the expected outcome."""
 
-from __future__ import annotations
-
 import asyncio
 
 from agent.coordination.coordinator import Committed, Coordinator, Refused, Snapshot

@@ -4,8 +4,6 @@ A provider joins the contract through `HARNESSES` in its unit test. All are real
 Cloudflare is the fake in tests/servers/cloudflare.py.
 """
 
-from __future__ import annotations
-
 import abc
 import json
 import urllib.request

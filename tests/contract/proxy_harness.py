@@ -3,8 +3,6 @@
 A proxy type joins the contract by defining a `ProxyHarness` in its unit test.
 """
 
-from __future__ import annotations
-
 import abc
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager

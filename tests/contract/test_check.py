@@ -1,7 +1,5 @@
 """The contract of every check type. A type that probes a port joins it by defining `options_at` in its unit test."""
 
-from __future__ import annotations
-
 import ast
 import asyncio
 import importlib
@@ -104,7 +102,7 @@ def test_unhealthy_result_is_only_built_by_functions_that_require_a_cause() -> N
         f"{path.name}:{node.lineno}"
         for path in (Path(__file__).parents[2] / "checks").rglob("*.py")
         if path.name != "findings.py"
-        for node in ast.walk(ast.parse(path.read_text(encoding="utf-8")))
+        for node in ast.walk(ast.parse(path.read_text()))
         if isinstance(node, ast.Call) and ast.unparse(node.func) in {"Result", "Finding"}
         if [ast.unparse(argument) for argument in node.args[:1]] != ["Status.HEALTHY"]
     ]

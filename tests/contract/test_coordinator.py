@@ -1,7 +1,5 @@
 """The contract of every coordinator, independent of its backend. The lease transactions are in test_lease_transactions.py."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

@@ -1,7 +1,5 @@
 """The contract of DNS endpoints: they update the name, report its state, repair partial updates and yield to a newer epoch."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Property tests of the lease with drifting clocks. Since sent <= committed <= seen, the holder's deadline always passes first."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The transactions of lease.py on every coordinator: each success, and each schedule that must make it fail."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

@@ -3,8 +3,6 @@
 Every action needs an entry in SCENARIOS, or the suite fails.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import AsyncExitStack

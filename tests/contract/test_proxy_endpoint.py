@@ -4,8 +4,6 @@ Each result is verified by a client that connects through the real proxy. A prox
 its unit test.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import time

@@ -3,8 +3,6 @@
 This is the counterpart of test_action.py for actions that need no Postgres: a VIP in a private network namespace, and hooks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import Awaitable, Callable, Iterator, Mapping

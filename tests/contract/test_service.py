@@ -3,8 +3,6 @@
 Every engine needs an entry in SERVICES, or the suite fails.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from pathlib import Path

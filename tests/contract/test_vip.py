@@ -4,8 +4,6 @@ Assigning and removing are idempotent, a renewed address stays, a removed one is
 refuses.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack

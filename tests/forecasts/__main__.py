@@ -1,7 +1,5 @@
 """Measures the accuracy of the shipped forecast rules in a real Prometheus, and prints the table for tests/bench/figures.md."""
 
-from __future__ import annotations
-
 import argparse
 import statistics
 import sys

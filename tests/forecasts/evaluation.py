@@ -1,7 +1,5 @@
 """Evaluates the shipped alert expressions in a real Prometheus, over generated series."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -21,7 +19,7 @@ _RECORDED = re.compile(r"(quorate:runs_out_within:seconds|quorate:check_duration
 
 
 def rule_groups() -> dict[str, dict[str, Any]]:
-    return {group["name"]: group for group in yaml.safe_load(RULES.read_text(encoding="utf-8"))["groups"]}
+    return {group["name"]: group for group in yaml.safe_load(RULES.read_text())["groups"]}
 
 
 def alert_expression(alert: str) -> str:

@@ -1,7 +1,5 @@
 """What the shipped forecast rules are meant to compute, written independently of PromQL. A missing sample is NaN, which compares false."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from tests.forecasts.series import DAY, HOUR, Mask, Values

@@ -1,7 +1,5 @@
 """Scores the alerts of a rule against what happened in each series."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 import numpy as np

@@ -3,8 +3,6 @@
 The first eight days are history, and the next seven are scored. The last three only show whether a late warning was true.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 import numpy as np

@@ -1,7 +1,5 @@
 """The shipped expressions agree with the model, and the scores count what they claim to."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

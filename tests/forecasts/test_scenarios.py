@@ -1,7 +1,5 @@
 """Tests the forecast rules and their recording rules on series that are too long to write out for `promtool test rules`."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Callable, Mapping

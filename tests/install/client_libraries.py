@@ -1,7 +1,5 @@
 """Fetches the client libraries of tests/lab/libraries from PyPI, npm, Maven Central and Go's module proxy. Standard library only."""
 
-from __future__ import annotations
-
 import hashlib
 import shutil
 import sys

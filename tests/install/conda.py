@@ -1,7 +1,5 @@
 """Installs programs from conda-forge, each with its libraries in its own directory in the cache. Standard library only."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from pathlib import Path

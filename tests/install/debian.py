@@ -4,8 +4,6 @@ A package is unpacked together with the dependencies that this machine lacks. It
 location, so they need no wrapper or environment variable, and the tree can be copied. Only the standard library.
 """
 
-from __future__ import annotations
-
 import fcntl
 import functools
 import hashlib

@@ -5,8 +5,6 @@ nothing outside the checkout and its cache. A stamp file in `.venv` identifies t
 messages go to standard error, so that `make demo ARGS="--output json"` prints only JSON on standard output.
 """
 
-from __future__ import annotations
-
 import argparse
 import fcntl
 import hashlib

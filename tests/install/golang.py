@@ -4,8 +4,6 @@ It uses the machine's Go if that is new enough, and otherwise the toolchain from
 and build cache go into a scratch directory, which is removed afterwards. Standard library only.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

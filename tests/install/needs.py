@@ -7,8 +7,6 @@ or from source (golang.py). A few parts of `make test-all` need system packages 
 `python -m tests.install.needs [NAME ...]` obtains the parts of `make test-all`, or the named ones. Standard library only.
 """
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import os

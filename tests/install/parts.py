@@ -3,8 +3,6 @@
 Standard library only.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess
@@ -93,7 +91,7 @@ def find_program(name: str, version: str | None = None, version_args: tuple[str,
 def _output_of(program: Path, version_args: tuple[str, ...]) -> str:
     try:
         result = subprocess.run((program, *version_args), check=False, capture_output=True, text=True, timeout=240)
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return ""
     return result.stdout + result.stderr
 

@@ -4,8 +4,6 @@ It lists the packages and asks first (`YES=1` answers for scripts). No service i
 Only the standard library.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

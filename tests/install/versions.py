@@ -1,7 +1,5 @@
 """The oldest and the newest version of each system, as the table in docs/install.md states them. Standard library only."""
 
-from __future__ import annotations
-
 import functools
 import re
 from pathlib import Path

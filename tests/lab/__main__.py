@@ -11,8 +11,6 @@ Progress goes to standard error, and the result to standard output. The exit cod
 test was inconclusive, 64 for an invalid file or usage, 70 if the lab failed, and 130 if interrupted.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import json

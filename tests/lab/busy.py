@@ -1,7 +1,5 @@
 """The busy profile's disks, background load and timeouts. The engines supply its data and settings."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Sequence

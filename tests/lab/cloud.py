@@ -6,8 +6,6 @@ Every assignment succeeds after the same delay, and packets follow it at once. A
 accepted assignment (cbeneke/hcloud-fip-controller#36). tests/servers/hetzner.py has the differences of the API.
 """
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys
@@ -25,7 +23,7 @@ def start_cloud(host: Host, directory: Path, address: str, delay_s: float, membe
     """Start the cloud, and return the `cloud` section for quorate.yaml. `members` maps names to addresses."""
     token_file = directory / "cloud.token"
     token_file.touch(0o600)
-    token_file.write_text(TOKEN, encoding="utf-8")
+    token_file.write_text(TOKEN)
     command = [sys.executable, "-m", "tests.lab.cloud", host.address, address.partition("/")[0], str(delay_s), *members.values()]
     host.start_unit("cloud", command, directory / "cloud.log", {"PYTHONPATH": str(ROOT)})
     servers: ConfigTree = {name: number for number, name in enumerate(members, 1)}

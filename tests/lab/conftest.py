@@ -1,7 +1,5 @@
 """Fixtures that the installation tests share."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

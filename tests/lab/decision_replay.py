@@ -1,7 +1,5 @@
 """Replays the decisions that agents recorded during a test, and checks that the decision core makes the same ones again."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path

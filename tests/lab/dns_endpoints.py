@@ -4,8 +4,6 @@ A real BIND or PowerDNS serves `db.example.test`, so it survives the failure of 
 through Consul's DNS interface.
 """
 
-from __future__ import annotations
-
 import signal
 import sys
 from collections.abc import Mapping, Sequence
@@ -110,7 +108,7 @@ class DnsEndpoints:
 
     def samples(self) -> dict[str, Samples]:
         """Return, for each name, when it pointed to which member."""
-        return {name: read_samples(file.read_text(encoding="utf-8")) for name, file in self._sample_files.items() if file.exists()}
+        return {name: read_samples(file.read_text()) for name, file in self._sample_files.items() if file.exists()}
 
     def all_point_to(self, member: str) -> bool:
         """Return whether every name currently points to `member`."""

@@ -4,8 +4,6 @@ The agent is frozen, so it stops extending the deadline, which the watchdog repo
 Postgres process is stopped or gone, as seen from outside, so it includes the delay of this measuring process. One host is sufficient.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import time

@@ -1,7 +1,5 @@
 """Builds the contents of a lab's quorate.yaml from the scenario's group and the lab's hosts. It does no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Generates the scenario of an ordinary day: the busy profile with random disturbances, none of which may cause a failover or a finding."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 

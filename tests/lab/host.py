@@ -4,8 +4,6 @@ As in production, the agent starts and stops the service. The lab only prepares 
 the coordinator is not restarted until `coordinator_up` or `heal`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
@@ -108,7 +106,7 @@ class LabHost:
         """
         try:
             return not loads(GroupState, (self.state_dir / self.name / "groups" / f"{GROUP}.json").read_bytes()).lost
-        except (OSError, CodecError):
+        except OSError, CodecError:
             return False
 
     @property
@@ -256,15 +254,15 @@ class LabHost:
 
     def change_config(self, changes: Mapping[str, JsonValue]) -> None:
         """Change keys in the host's quorate.yaml, and make the agent reload it."""
-        text = self.config_file.read_text(encoding="utf-8")
+        text = self.config_file.read_text()
         self._original_config = self._original_config or text
-        self.config_file.write_text(with_changes(text, changes), encoding="utf-8")
+        self.config_file.write_text(with_changes(text, changes))
         self.host.signal("agent", signal.SIGHUP)
 
     def restore_config(self) -> None:
         """Undo `change_config`."""
         if self._original_config is not None:
-            self.config_file.write_text(self._original_config, encoding="utf-8")
+            self.config_file.write_text(self._original_config)
             self.host.signal("agent", signal.SIGHUP)
             self._original_config = None
 
@@ -346,7 +344,7 @@ class LabHost:
 
     def _read_log(self, name: str) -> str:
         file = self.directory / name
-        return file.read_text(encoding="utf-8", errors="replace") if file.exists() else ""
+        return file.read_text(errors="replace") if file.exists() else ""
 
     def log_tails(self, lines: int = 25) -> str:
         """Return the last lines of the host's logs, for an error message."""

@@ -18,8 +18,6 @@ It differs from systemd with the units of config/systemd, which the hosts of tes
 - A unit is also restarted after the exit codes 64 and 78. A stop has no timeout, and no ExecStop that announces a shutdown to the agent.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import json

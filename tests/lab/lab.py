@@ -8,8 +8,6 @@ A failure of the lab itself raises LabFailed with the end of each log, and so do
 after the first step show up in the figures instead.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess
@@ -206,7 +204,7 @@ class Lab:
             server = host.server
             assert server is not None
             config = repositories.write_config(host.name, server.data_dir, server.socket_dir, server.port)
-            with server.config_file.open("a", encoding="utf-8") as file:
+            with server.config_file.open("a") as file:
                 file.writelines(f"{name} = '{value}'\n" for name, value in repositories.settings(config).items())
 
     def _wait_for_the_group(self) -> None:
@@ -326,7 +324,7 @@ class Lab:
                 coordinator=self.coordinator,
                 other_configs=other_keys,
             )
-            host.config_file.write_text(yaml.safe_dump(tree | channels, sort_keys=False), encoding="utf-8")
+            host.config_file.write_text(yaml.safe_dump(tree | channels, sort_keys=False))
         group = self._load_configuration(next(iter(self.hosts.values())).config_file).groups[GROUP]
         self.renew_s = sentinel_of(group).every if group.has_external_failover else group.lease.renew
         self.ttl_s = group.lease.ttl
@@ -466,7 +464,7 @@ class Lab:
         primary = self.primary()
         if primary is None:
             return False
-        names = configured_members(primary.config_file.read_text(encoding="utf-8"))
+        names = configured_members(primary.config_file.read_text())
         return self.engine.has_all_standbys(primary, [host for host in self.members() if host.name in names])
 
     def select(self, selector: Selector | None) -> list[str]:

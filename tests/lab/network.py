@@ -22,8 +22,6 @@ Each site has its own bridge, a delayed link (relay.py) to each other site, and 
 ports, so a frame crosses at most one of them: sites do not relay for each other, and a host without a site reaches all sites without delay.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
@@ -413,5 +411,5 @@ def _pid_namespace() -> str:
 
 def tail(file: IO[str] | Path, lines: int = 40) -> str:
     """Return the last lines of a log, for an error message."""
-    text = file.read_text(encoding="utf-8", errors="replace") if isinstance(file, Path) else file.read()
+    text = file.read_text(errors="replace") if isinstance(file, Path) else file.read()
     return "\n".join(text.splitlines()[-lines:])

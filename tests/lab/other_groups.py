@@ -1,7 +1,5 @@
 """The groups that run beside `main` on the same hosts. Each has its own services and its own client."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path

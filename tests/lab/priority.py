@@ -5,8 +5,6 @@ a large weight, which its children inherit. If none can be created, the lab runs
 lab remove a cgroup that a killed lab left behind.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterator

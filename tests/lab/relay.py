@@ -3,8 +3,6 @@
 python -m tests.lab.relay TAP TAP ROUND_TRIP_S        # a unit in the bridge's namespace; runs until it is killed
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

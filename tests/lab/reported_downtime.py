@@ -1,7 +1,5 @@
 """Compares the client's outages with those that the agents have recorded and notified."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterator

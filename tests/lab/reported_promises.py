@@ -1,7 +1,5 @@
 """Compares what `status` and the notifications have said during each outage with how it has ended."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Runs one scenario: starts the lab, executes the steps at their times, computes the figures and checks the expectations."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import threading
@@ -264,7 +262,7 @@ def _fill_outcome(lab: Lab, outcome: Outcome, start_ns: int, first_step_ns: int,
     outcome.recoveries_s = lab.recoveries_s
     for phase in outcome.outages_s:
         if (report := lab.directory / f"{phase}.drill.json").exists():
-            outcome.drill_rtos_s[phase] = json.loads(report.read_text(encoding="utf-8") or "{}").get("results", {}).get("rto_s")
+            outcome.drill_rtos_s[phase] = json.loads(report.read_text() or "{}").get("results", {}).get("rto_s")
     outcome.watched_s = round((now_ns() - start_ns) / 1e9, 3)
     outcome.acknowledged = len(ledger)
     if (lost := _find_lost(lab, ledger)) is not None:

@@ -4,8 +4,6 @@ The README describes the keys. The parser is the same strict one as for quorate.
 an unknown key is reported with its line and the most similar known key.
 """
 
-from __future__ import annotations
-
 import math
 from itertools import accumulate, combinations
 from pathlib import Path
@@ -269,7 +267,7 @@ class Scenario(StrictModel):
         try:
             times_s = {key: parse_duration_s(lease[key]) for key in ("ttl", "renew", "fence_budget") if key in lease}
             factor = max(1.0, UNTIMED_TTL_S / times_s["ttl"])
-        except (KeyError, ValueError, ZeroDivisionError):  # the default lease, or an invalid one that quorate will report
+        except KeyError, ValueError, ZeroDivisionError:  # the default lease, or an invalid one that quorate will report
             return self.model_copy(update={"expect": self.expect.untimed})
         stretched = {key: format_duration(seconds * factor) for key, seconds in times_s.items()}
         steps = tuple(step.model_copy(update={"at": step.at * factor}) if step.at else step for step in self.steps)
@@ -311,7 +309,7 @@ class Scenario(StrictModel):
 def load(path: Path) -> Scenario:
     """Read a scenario file. Raise InvalidScenario with one line for each mistake."""
     try:
-        text = path.read_text(encoding="utf-8")
+        text = path.read_text()
     except (OSError, UnicodeDecodeError) as error:
         raise InvalidScenario((f"{path}: cannot be read: {getattr(error, 'strerror', None) or 'it is not UTF-8 text'}",)) from None
     return parse(text, str(path))

@@ -8,8 +8,6 @@ are already open survive a smart shutdown.
 A second client records a history of appends and reads on every member, which is checked at the end (client_history/).
 """
 
-from __future__ import annotations
-
 import contextlib
 import enum
 import json
@@ -19,7 +17,7 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import yaml
 
@@ -56,8 +54,6 @@ MAX_COORDINATOR_OUTAGE_S = 20.0
 READ_BACK_TIMEOUT_S = 20.0
 POLL_INTERVAL_S = 0.5
 BLIND_SHARE = 0.2
-
-T = TypeVar("T")
 
 
 class Mode(enum.StrEnum):
@@ -237,7 +233,7 @@ class Soak:
         if lost is None and report.ok:
             report.failed.append(f"round {soak_round.number}: there is no one primary to read the acknowledged writes from")
 
-    def _read_from_primary(self, read: Callable[[], T | None]) -> T | None:
+    def _read_from_primary[T](self, read: Callable[[], T | None]) -> T | None:
         """Call `read`. If it finds no single primary, for example because a lease expired after healing, retry after recovery."""
         if (result := read()) is not None:
             return result
@@ -274,12 +270,12 @@ class Soak:
             self._recording.save(logs)
         timeline = build_timeline(self._lab, self._lab.client.samples(), self._began_ns)
         lines = (f"{entry['at_s']:9.3f}  {entry['what']}\n" for entry in timeline)
-        (logs / "timeline.txt").write_text("".join(lines), encoding="utf-8")
-        (logs / "last_words.txt").write_text(self._lab.log_tails(), encoding="utf-8")
+        (logs / "timeline.txt").write_text("".join(lines))
+        (logs / "last_words.txt").write_text(self._lab.log_tails())
         if self._last_round is not None:
-            (logs / "last_round.yaml").write_text(as_scenario(self._last_round, self._report.mode, self._report.engine), encoding="utf-8")
+            (logs / "last_round.yaml").write_text(as_scenario(self._last_round, self._report.mode, self._report.engine))
         self._report.logs = str(logs)
-        (logs / "report.json").write_text(json.dumps(asdict(self._report), indent=1), encoding="utf-8")
+        (logs / "report.json").write_text(json.dumps(asdict(self._report), indent=1))
 
 
 def serves_new_clients(lab: Lab) -> bool:

@@ -5,8 +5,6 @@ its lease is outside quorate's guarantees, so such "excused" rounds are generate
 scenario clock_step covers that.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace

@@ -3,8 +3,6 @@
 Tables define which keys each fault requires and which it allows. Any other key is an error, so that a key is never silently ignored.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from enum import StrEnum

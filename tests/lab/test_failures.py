@@ -1,7 +1,5 @@
 """Runs the lab's scenarios, which back the manual's claims. All expectations except durations are checked, and nothing may be left over."""
 
-from __future__ import annotations
-
 import json
 import os
 import re
@@ -58,7 +56,7 @@ def clean_machine() -> Iterator[None]:
 
 def require_parts(file: Path, coordinator: str) -> None:
     scenario = load(file)
-    text = file.read_text(encoding="utf-8")
+    text = file.read_text()
     for engine in (scenario.engine, *(group.engine for group in scenario.other_groups.values())):
         if (missing := lab.missing_requirement(coordinator, engine)) is not None:
             left_out(*missing)

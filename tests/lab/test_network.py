@@ -1,7 +1,5 @@
 """Hosts, links and partitions work as described, do not affect another lab, and leave nothing behind."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

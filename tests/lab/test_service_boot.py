@@ -1,7 +1,5 @@
 """A limit of docs/safety.md: nothing fences a service that is started at boot, before quorate."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

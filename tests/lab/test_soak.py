@@ -1,7 +1,5 @@
 """The soak test measures outages and fencing correctly, and fails when an acknowledged write is lost."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -6,8 +6,6 @@ tests/tidy forbids pytest.skip and similar functions everywhere else.
 PYTEST_DONT_REWRITE: fixtures import this module before pytest loads it as a plugin, and it asserts nothing.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Generator
 from pathlib import Path

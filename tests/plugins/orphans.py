@@ -3,8 +3,6 @@
 It reaps them, which process 1 of a container may never do. At the end it kills those that a failed or interrupted test has left running.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import os

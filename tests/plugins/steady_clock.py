@@ -4,8 +4,6 @@ Otherwise a garbage collection or a busy machine would use up a timeout although
 `timed` keeps the real clock, and so does one that calls `asyncio.run`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

@@ -4,8 +4,6 @@ A bare `pytest` runs the default tier, as `make test` does. `--smoke` and `--sha
 that is named without any of these runs all its tests.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import tempfile
@@ -89,7 +87,7 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     """Do not even import a file that has no test of the tier."""
     if not collection_path.match("test_*.py"):
         return None
-    text = collection_path.read_text(encoding="utf-8")
+    text = collection_path.read_text()
     is_extended = re.search(r"^pytestmark.*mark\.extended", text, re.MULTILINE) is not None
     has_smoke_tests = "mark.smoke" in text or "loopback_address" in text  # that fixture marks its IPv6 case
     return (config.option.default and is_extended) or (config.option.smoke and not has_smoke_tests) or None

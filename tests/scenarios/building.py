@@ -5,8 +5,6 @@ renewed 0.3 s ago. Times are written as `0.3s ago` or `in 2s`, relative to the s
 in every step. An unknown key is an error.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Mapping
 from dataclasses import dataclass, fields, replace
 from typing import Any

@@ -3,8 +3,6 @@
 Each check yields one message for each rule that the view breaks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from agent.decision.command import FenceService, FollowLeader

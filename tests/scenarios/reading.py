@@ -11,8 +11,6 @@ then:               # later steps; each `given` is merged into those of the earl
     expect: …
 """
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 from collections.abc import Iterator, Mapping
@@ -61,7 +59,7 @@ class Scenario:
 @functools.cache
 def load(path: Path) -> Scenario:
     """Read one scenario. Raise `InvalidScenario` if it has an unknown key or describes an impossible view."""
-    section = Section(path.name, yaml.load(path.read_text(encoding="utf-8"), yaml.CSafeLoader))
+    section = Section(path.name, yaml.load(path.read_text(), yaml.CSafeLoader))
     about = section.pop("about")
     initial_memory = memory(resolve(section.pop("memory", {}), 0.0))
     steps = tuple(_steps({"given": section.pop("given", {}), "expect": section.pop("expect")}, section.pop("then", [])))

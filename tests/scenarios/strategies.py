@@ -3,8 +3,6 @@
 They include states that no agent would ever see, and serve to test properties that must hold for any view.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

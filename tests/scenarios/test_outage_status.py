@@ -1,7 +1,5 @@
 """In every scenario step in which the group accepts no writes, the status must name the cause and the action to take."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

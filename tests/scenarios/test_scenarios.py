@@ -1,7 +1,5 @@
 """Run each scenario in cases/ as a test. To add a decision record that an agent saved, copy it unchanged into records/."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Parse the values of a scenario: times, durations, and mappings in which an unknown key is an error."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

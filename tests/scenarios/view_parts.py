@@ -1,7 +1,5 @@
 """Builders for the small parts of a scenario's view, such as times, modified lease records, replicas, VIPs and orders."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any

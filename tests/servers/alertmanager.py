@@ -4,8 +4,6 @@ with Alertmanager(binary) as alertmanager:
     alertmanager.start("http://127.0.0.1:8480/api/v1/alerts")
 """
 
-from __future__ import annotations
-
 import json
 from contextlib import closing
 from datetime import UTC, datetime, timedelta
@@ -50,7 +48,7 @@ class Alertmanager(OneProcess):
     def _is_ready(self) -> bool:
         try:
             self.request("/-/ready")
-        except (OSError, AssertionError):
+        except OSError, AssertionError:
             return False
         return True
 

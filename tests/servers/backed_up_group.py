@@ -1,7 +1,5 @@
 """A Postgres group on loopback that archives to real pgBackRest repositories."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 from collections.abc import AsyncIterator, Callable, Mapping

@@ -1,7 +1,5 @@
 """A headless Chromium, driven by a minimal WebDriver client. It makes no connections outside this machine."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import http.client

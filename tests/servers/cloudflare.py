@@ -8,8 +8,6 @@ Unlike Cloudflare, it publishes a batch's records together, counts no requests, 
 plan). These sources do not confirm the error code for deleting an unknown record, on which the access test relies.
 """
 
-from __future__ import annotations
-
 import copy
 import itertools
 import math

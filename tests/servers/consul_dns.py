@@ -1,7 +1,5 @@
 """A DNS client for Consul that locates the instances of a service by their SRV records and the accompanying addresses."""
 
-from __future__ import annotations
-
 import socket
 import struct
 

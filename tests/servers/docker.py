@@ -5,8 +5,6 @@ with DockerServer(require_part("Docker")) as docker:
     docker.create("job", "exec sleep 60")
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 import subprocess

@@ -5,8 +5,6 @@ private address, where EC2 disassociates the first, and ignores network border g
 data/ec2/*/service-2.json, against moto's ec2/models/elastic_ip_addresses.py).
 """
 
-from __future__ import annotations
-
 import socket
 import sys
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Real etcd clusters on loopback addresses."""
 
-from __future__ import annotations
-
 import json
 import os
 import socket

@@ -1,7 +1,5 @@
 """A fake DNS resolver that can fail, for tests of how leaders are probed. It starts by clearing the cached addresses."""
 
-from __future__ import annotations
-
 import socket
 
 import pytest

@@ -1,7 +1,5 @@
 """Freezes a process and waits until it has stopped. Sending SIGSTOP returns before all threads have stopped."""
 
-from __future__ import annotations
-
 import os
 import signal
 from pathlib import Path

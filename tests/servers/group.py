@@ -1,7 +1,5 @@
 """A complete group on loopback for tests: the demo's cluster, with relays that can be cut and a sampler that detects split brain."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -4,8 +4,6 @@ with HAProxyServer(binary, {"pg1": 5001, "pg2": 5002}) as haproxy:
     haproxy.start()
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Mapping
 from pathlib import Path
@@ -72,7 +70,7 @@ class HAProxyServer(OneProcess):
         config = self.directory / "haproxy.cfg"
         lines = "".join(f"  server {name} 127.0.0.1:{port} {self._settings}\n" for name, port in self.servers.items())
         head = CONFIG.format(folder=self.directory, admin_port=self.admin_port, port=self.port, mode=self.mode, extra=self.global_lines)
-        config.write_text(head + self.backend + lines, encoding="utf-8")
+        config.write_text(head + self.backend + lines)
         self.run(self._binary, "-db", "-f", config)
         self.wait_for_startup(lambda: self.run_command("show version"))
 

@@ -1,7 +1,5 @@
 """Three Redis members with their adapters and holders, at addresses of their own in one network namespace. No agent runs."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

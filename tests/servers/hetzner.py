@@ -7,8 +7,6 @@ network zone, and a server can be locked or lack a public address. Here every se
 counted: the rate limit and `conflict` occur only as a test's `fault`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Collection
 from contextlib import asynccontextmanager

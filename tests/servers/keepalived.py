@@ -4,8 +4,6 @@ with Keepalived(require_part("keepalived"), "near", "192.0.2.100/24") as keepali
     keepalived.start()
 """
 
-from __future__ import annotations
-
 import os
 import signal
 from contextlib import suppress
@@ -56,7 +54,7 @@ class Keepalived(OneProcess):
     def start(self) -> None:
         """Start keepalived, and wait until its startup is complete."""
         config = self.directory / "keepalived.conf"
-        config.write_text(CONFIG.format(file=self.track_file, interface=self._interface, address=self._address), encoding="utf-8")
+        config.write_text(CONFIG.format(file=self.track_file, interface=self._interface, address=self._address))
         pids = ("--pid", self.directory / "pid", "--vrrp_pid", self._child_pid_file)
         self.run(self._binary, "--dont-fork", "--log-console", "--vrrp", "--use-file", config, *pids)
         self.wait_for_startup(lambda: "Startup complete" in self.log_file.read_text() and self._child_pid_file.exists())

@@ -7,8 +7,6 @@ with KubernetesServer(binary) as kubernetes:
 There is no kubelet, so a scheduled pod stays Pending and only the test changes a node.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shutil
@@ -48,7 +46,7 @@ POOL = "example.test/pool"
 
 def manifests(*files: str) -> list[dict[str, Any]]:
     """Return the objects in these files of config/kubernetes."""
-    return [manifest for file in files for manifest in yaml.safe_load_all((MANIFESTS / file).read_text(encoding="utf-8"))]
+    return [manifest for file in files for manifest in yaml.safe_load_all((MANIFESTS / file).read_text())]
 
 
 class KubernetesServer:
@@ -104,7 +102,7 @@ class KubernetesServer:
         private_key = rsa.generate_private_key(public_exponent=65537, key_size=2048)
         no_encryption = serialization.NoEncryption()
         key.write_bytes(private_key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, no_encryption))
-        tokens.write_text(f'{ADMIN},admin,1,"system:masters"\n{READER},reader,2\n{UNPRIVILEGED},stranger,3\n', encoding="utf-8")
+        tokens.write_text(f'{ADMIN},admin,1,"system:masters"\n{READER},reader,2\n{UNPRIVILEGED},stranger,3\n')
         self.authority.issue_cert(self.address, *self.other_names).private_key_and_cert_chain_pem.write_to_path(certificate)
         self.api.run(
             self.programs / "kube-apiserver",
@@ -201,7 +199,7 @@ class KubernetesServer:
     def kubeconfig(self, name: str, user: dict[str, object], **cluster: object) -> Path:
         """Write a kubeconfig into the cluster's directory and return its path. It is written as JSON, which is valid YAML."""
         path = self.directory / name
-        path.write_text(json.dumps(kubeconfig(self.url, user, **{"certificate-authority": "ca.pem", **cluster})), encoding="utf-8")
+        path.write_text(json.dumps(kubeconfig(self.url, user, **{"certificate-authority": "ca.pem", **cluster})))
         return path
 
 

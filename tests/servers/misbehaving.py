@@ -1,7 +1,5 @@
 """Servers on loopback that misbehave on purpose, to verify that clients neither hang nor crash."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

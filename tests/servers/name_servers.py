@@ -6,8 +6,6 @@ with BindServer(binary) as primary, BindServer(binary, primary=primary) as secon
 The lab runs the same servers on a separate host: `at` gives the location, and `prepare` returns the command.
 """
 
-from __future__ import annotations
-
 import base64
 import secrets
 import sqlite3
@@ -70,7 +68,7 @@ def answers(address: str, port: int, name: str, kind: str, timeout_s: float = 30
 def _serves_zone(address: str, port: int) -> bool:
     try:
         return bool(answers(address, port, ZONE, "SOA", 0.1))
-    except (dns.exception.DNSException, OSError):
+    except dns.exception.DNSException, OSError:
         return False
 
 
@@ -137,7 +135,7 @@ class BindServer(OneProcess):
 
     def _is_ready(self) -> bool:
         """BIND keeps running although it has no address or no zone."""
-        log = self.log_file.read_text(encoding="utf-8", errors="replace")
+        log = self.log_file.read_text(errors="replace")
         assert not any(text in log for text in ("not listening on any interfaces", "not loaded due to errors")), "it cannot serve the zone"
         return _serves_zone(self.address, self.port)
 
@@ -206,7 +204,7 @@ class PowerDnsServer(OneProcess):
         (self.directory / "pdns.conf").write_text("".join(f"{name}={value}\n" for name, value in settings.items()), encoding="ascii")
         if not (self.directory / "pdns.sqlite3").exists():
             with closing(sqlite3.connect(self.directory / "pdns.sqlite3")) as store:
-                store.executescript(schema.read_text(encoding="utf-8"))
+                store.executescript(schema.read_text())
             (self.directory / "zone").write_text(self._zone_text, encoding="ascii")
             self.pdnsutil("load-zone", ZONE, str(self.directory / "zone"))
             self.pdnsutil("import-tsig-key", "quorate", "hmac-sha256", self.secret)

@@ -1,7 +1,5 @@
 """A web server on loopback that responds with its own name, which shows where a proxy sent a request."""
 
-from __future__ import annotations
-
 import http.client
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -44,7 +42,7 @@ def name_behind(host: str, port: int) -> str | None:
         connection.request("GET", "/")
         response = connection.getresponse()
         return response.read().decode() if response.status == 200 else None
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return None
     finally:
         connection.close()

@@ -3,8 +3,6 @@
 Only the calling thread enters it, along with the threads that it starts while inside. Needs root.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import subprocess

@@ -4,8 +4,6 @@ with NginxServer(binary, "stream") as nginx:
     nginx.start()
 """
 
-from __future__ import annotations
-
 import os
 import signal
 from contextlib import suppress
@@ -47,14 +45,14 @@ class NginxServer(OneProcess):
         self.port = free_port()
         self.status_addresses = tuple(f"127.0.0.1:{free_port()}" for _ in range(2))
         self.file = self.directory / "leader.conf"
-        self.file.write_text(EMPTY_UPSTREAM, encoding="utf-8")
+        self.file.write_text(EMPTY_UPSTREAM)
         self.config = self.directory / "nginx.conf"
         temp_paths = " ".join(f"{name}_temp_path {self.directory}/{name};" for name in TEMP_PATHS)
         log = f"access_log off; {temp_paths}" if block == "http" else ""
         text = CONFIG.format(
             module=nginx_stream_module(), folder=self.directory, block=block, log=log, port=self.port, way=PROXY_DIRECTIVES[block]
         )
-        self.config.write_text(text, encoding="utf-8")
+        self.config.write_text(text)
         self.command = (str(binary), "-p", str(self.directory), "-c", str(self.config), "-e", "stderr")
 
     @property

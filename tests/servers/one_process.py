@@ -1,7 +1,5 @@
 """The base of single-process test servers: each has its own directory and log, can be frozen or killed, and leaves nothing behind."""
 
-from __future__ import annotations
-
 import shutil
 import signal
 import subprocess
@@ -10,18 +8,16 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from types import TracebackType
-from typing import Self, TypeVar
+from typing import Self
 
 from tests.polling import eventually
 from tests.servers.freezing import freeze
-
-T = TypeVar("T")
 
 STOP_TIMEOUT_S = 15.0
 LOG_TAIL_LENGTH = 3000
 
 
-def wait_for_startup(is_ready: Callable[[], T], process: subprocess.Popen[bytes] | None, log_file: Path) -> T:
+def wait_for_startup[T](is_ready: Callable[[], T], process: subprocess.Popen[bytes] | None, log_file: Path) -> T:
     """Return the first true result of `is_ready`. Fail with the end of the log as soon as the process exits, or after the time limit.
 
     `process` is None for a server that a host of the lab runs, which is not a child of this process.
@@ -34,7 +30,7 @@ def wait_for_startup(is_ready: Callable[[], T], process: subprocess.Popen[bytes]
     try:
         return eventually(poll, what="it is ready")
     except AssertionError as error:
-        log = log_file.read_text(encoding="utf-8", errors="replace")[-LOG_TAIL_LENGTH:]
+        log = log_file.read_text(errors="replace")[-LOG_TAIL_LENGTH:]
         raise AssertionError(f"the server did not start: {error}\n---- {log_file}\n{log}") from None
 
 
@@ -62,7 +58,7 @@ class OneProcess:
         with self.log_file.open("ab") as log:
             self._process = subprocess.Popen(arguments, stdin=subprocess.DEVNULL, stdout=log, stderr=log, user=user)
 
-    def wait_for_startup(self, is_ready: Callable[[], T]) -> T:
+    def wait_for_startup[T](self, is_ready: Callable[[], T]) -> T:
         return wait_for_startup(is_ready, self._process, self.log_file)
 
     def freeze(self) -> None:

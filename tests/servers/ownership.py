@@ -1,7 +1,5 @@
 """Changes the owner of a whole test directory. The product itself only does so for one file at a time."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 They are reached through an HTTP proxy on loopback, so their real URLs are used and no request leaves the machine.
 """
 
-from __future__ import annotations
-
 import asyncio
 import html
 import re

@@ -6,8 +6,6 @@ with Repositories(count=2) as repositories, PostgresServer() as server:
     repositories.run(config, "stanza-create")
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil
@@ -67,7 +65,7 @@ class Repositories:
         stanza = {"pg1-path": data_dir, "pg1-socket-path": socket_dir, "pg1-port": port, "pg1-user": "postgres", **(extra_options or {})}
         lines = ["[global]", *(f"{key}={value}" for key, value in shared.items())]
         lines += [f"[{self.stanza}]", *(f"{key}={value}" for key, value in stanza.items())]
-        path.write_text("\n".join(lines) + "\n", encoding="utf-8")
+        path.write_text("\n".join(lines) + "\n")
         chown_to_os_user(path)
         return path
 

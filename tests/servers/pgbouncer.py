@@ -4,8 +4,6 @@ with PgBouncerServer(binary, {"pg1": primary.port, "pg2": standby.port}) as pgbo
     pgbouncer.start()
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -50,7 +48,7 @@ class PgBouncerServer(OneProcess):
 
     def _write(self, name: str, text: str) -> Path:
         path = self.directory / name
-        path.write_text(text, encoding="utf-8")
+        path.write_text(text)
         chown_to_os_user(path)
         return path
 

@@ -9,8 +9,6 @@ with PostgresServer() as primary, PostgresServer() as standby:
     primary.dsn("quorate")              # over TCP (scram); passwords are in PASSWORDS
 """
 
-from __future__ import annotations
-
 import atexit
 import functools
 import os

@@ -4,8 +4,6 @@ async with member(server, "n1") as n1:
     await n1.do(Start(n1.instance, n1.session))
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
@@ -75,13 +73,13 @@ class Member:
     async def _record_step(self, step: str) -> None:
         self.steps.append(step)
 
-    async def do(self, action: PostgresAction[ResultT]) -> ResultT:
+    async def do[ResultT](self, action: PostgresAction[ResultT]) -> ResultT:
         """Apply the action, assert that the server is in the resulting state, and return the action's result."""
         result = await action.apply(self.guard)
         assert await self.is_done(action)
         return result
 
-    async def is_done(self, action: PostgresAction[ResultT]) -> bool:
+    async def is_done[ResultT](self, action: PostgresAction[ResultT]) -> bool:
         """Return whether the action's target state is reached, judged by queries, processes and files."""
         is_sealed = (self.server.data_dir / "standby.signal").is_file()
         match action:
@@ -93,7 +91,7 @@ class Member:
                 return is_sealed is isinstance(action, Seal)
         return self.server.pid() is not None and await self._is_done_on_running_server(action, is_sealed=is_sealed)
 
-    async def _is_done_on_running_server(self, action: PostgresAction[ResultT], *, is_sealed: bool) -> bool:
+    async def _is_done_on_running_server[ResultT](self, action: PostgresAction[ResultT], *, is_sealed: bool) -> bool:
         query = "SELECT pg_is_in_recovery(), current_setting('synchronous_standby_names'), current_setting('primary_conninfo')"
         in_recovery, sync_names, upstream = (await self.session.rows(query))[0]
         match action:
@@ -117,7 +115,7 @@ class Member:
                 return bool(sync_names == sync_setting(action.sync_names))
         return bool(in_recovery)
 
-    async def timed(self, action: PostgresAction[ResultT]) -> tuple[ResultT, float]:
+    async def timed[ResultT](self, action: PostgresAction[ResultT]) -> tuple[ResultT, float]:
         """Apply the action and return its result and its duration in milliseconds."""
         started = time.perf_counter()
         result = await action.apply(self.guard)

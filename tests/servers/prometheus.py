@@ -4,8 +4,6 @@ with Prometheus(binary) as prometheus:
     prometheus.start(["127.0.0.1:8480"], {"JobDown": "up == 0"}, ["127.0.0.1:9093"])
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Iterable, Mapping, Sequence
@@ -48,7 +46,7 @@ class Prometheus(OneProcess):
 
     def start_with_samples(self, promtool: Path, samples: Iterable[str]) -> None:
         """Import timestamped OpenMetrics lines, start Prometheus, and wait until it is ready."""
-        with (self.directory / "samples").open("w", encoding="utf-8") as file:
+        with (self.directory / "samples").open("w") as file:
             file.writelines(samples)
             file.write("# EOF\n")
         # promtool reads the whole file again for each block, so the blocks are as long as possible.
@@ -69,7 +67,7 @@ class Prometheus(OneProcess):
     def _is_ready(self) -> bool:
         try:
             self.get("query", query="1")
-        except (OSError, AssertionError):
+        except OSError, AssertionError:
             return False
         return True
 
@@ -80,5 +78,5 @@ class Prometheus(OneProcess):
 
     def _write(self, name: str, tree: object) -> Path:
         file = self.directory / name
-        file.write_text(json.dumps(tree), encoding="utf-8")  # JSON is YAML, too
+        file.write_text(json.dumps(tree))  # JSON is YAML, too
         return file

@@ -4,8 +4,6 @@ with RedisServer(binary) as master, RedisServer(binary, settings=replica_of(mast
     master.start(); replica.start()
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Mapping
 from pathlib import Path
@@ -43,7 +41,7 @@ class RedisServer(OneProcess):
     def start(self, *, wait: bool = True) -> None:
         """Start the server and wait until it sends any reply."""
         config = self.directory / "redis.conf"
-        config.write_text("".join(f"{name} {value}\n" for name, value in self.settings.items()), encoding="utf-8")
+        config.write_text("".join(f"{name} {value}\n" for name, value in self.settings.items()))
         self.run(self._binary, config)
         if wait:
             self.wait_for_startup(lambda: self.raw_reply("PING") is not None)

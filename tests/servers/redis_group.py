@@ -4,8 +4,6 @@ async with running_redis_group(binary) as group:
     leader = await group.leader()
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal
@@ -55,12 +53,12 @@ class RedisGroup:
         self.ports = {name: free_port() for name in NAMES}
         self.api = {name: f"127.0.0.1:{free_port()}" for name in NAMES}
         self._file = folder / "quorate.yaml"
-        (folder / "password").write_text(PASSWORD + "\n", encoding="utf-8")
+        (folder / "password").write_text(PASSWORD + "\n")
         (folder / "password").chmod(0o600)
         for name in NAMES:
             self.data_dir(name).mkdir()
-            self.config_file(name).write_text(self._redis_conf(name, settings), encoding="utf-8")
-        self._file.write_text(yaml.safe_dump({**self._configuration(binary, keys), **(sections or {})}, sort_keys=False), encoding="utf-8")
+            self.config_file(name).write_text(self._redis_conf(name, settings))
+        self._file.write_text(yaml.safe_dump({**self._configuration(binary, keys), **(sections or {})}, sort_keys=False))
 
     def data_dir(self, name: str) -> Path:
         return self.folder / name

@@ -4,8 +4,6 @@ with RedisMember(binary, "n1") as n1:
     await n1.do(Start(n1.instance))
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess
@@ -48,7 +46,7 @@ class RedisMember:
         data_dir.mkdir()
         defaults = {"bind": LOOPBACK, "port": self.port, "dir": data_dir, "unixsocket": self.folder / "sock", "save": '""'}
         lines = {**defaults, "repl-diskless-sync-delay": 0, **(settings or {})}
-        config_file.write_text("".join(f"{name} {value}\n" for name, value in lines.items()), encoding="utf-8")
+        config_file.write_text("".join(f"{name} {value}\n" for name, value in lines.items()))
         local = Address(LOOPBACK, self.port, socket=self.folder / "sock")
         self.instance = RedisInstance(
             node=node,
@@ -78,13 +76,13 @@ class RedisMember:
     async def _record_step(self, step: str) -> None:
         self.steps.append(step)
 
-    async def do(self, action: RedisAction[ResultT]) -> ResultT:
+    async def do[ResultT](self, action: RedisAction[ResultT]) -> ResultT:
         """Apply the action, assert that the server is in the resulting state, and return the action's result."""
         result = await action.apply(self.guard)
         assert await self.is_done(action)
         return result
 
-    async def is_done(self, action: RedisAction[ResultT]) -> bool:
+    async def is_done[ResultT](self, action: RedisAction[ResultT]) -> bool:
         """Return whether the action's target state is reached, judged by INFO, processes and files."""
         is_sealed = files.is_sealed(self.instance.config_file)
         match action:

@@ -1,7 +1,5 @@
 """A TCP relay that a test can cut. It forwards from one loopback address to the same port on another."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

@@ -1,7 +1,5 @@
 """Real restic repositories for a Redis group on loopback, and the commands that a user runs against it."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os
@@ -28,7 +26,7 @@ class ResticRepositories:
         self.set_password(PASSWORD)
 
     def set_password(self, password: str) -> None:
-        self.env_file.write_text(f"RESTIC_PASSWORD='{password}'\n", encoding="utf-8")
+        self.env_file.write_text(f"RESTIC_PASSWORD='{password}'\n")
 
     def keys(self, **restic_options: object) -> dict[str, object]:
         """Return the group's `backups` section, without schedules. `restic_options` is added to `restic`."""

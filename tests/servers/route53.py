@@ -8,8 +8,6 @@ Unlike Route 53, it verifies no signature, IAM policy, alias target or health ch
 unless a test delays it. The model does not say which error the deletion of a name outside the zone gets; this uses moto's for a creation.
 """
 
-from __future__ import annotations
-
 import secrets
 import threading
 from collections.abc import Iterator

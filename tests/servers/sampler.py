@@ -4,8 +4,6 @@ A write counts even if no standby acknowledged it (synchronous_commit = local), 
 writable from the first write that it accepts to the last one before a failure. An overlap is a period in which two members were writable.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Mapping
@@ -74,7 +72,7 @@ class Sampler:
                 except psycopg.errors.ReadOnlySqlTransaction:
                     self.members[name].rejections += 1
                     self.members[name].record_failure()  # keep the session: it becomes writable on promotion, and reconnecting is expensive
-                except (psycopg.Error, TimeoutError, OSError):
+                except psycopg.Error, TimeoutError, OSError:
                     self.members[name].record_failure()
                     if connection is not None:
                         with contextlib.suppress(psycopg.Error, OSError, TimeoutError):

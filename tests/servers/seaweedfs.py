@@ -4,8 +4,6 @@ with SeaweedFS() as s3:
     repositories.options |= s3.repository_options(2)
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil
@@ -57,7 +55,7 @@ class SeaweedFS:
         issued.cert_chain_pems[0].write_to_path(str(self.directory / "cert.pem"))
         issued.private_key_pem.write_to_path(str(self.directory / "key.pem"))
         identity = {"name": "test", "credentials": [{"accessKey": KEY, "secretKey": SECRET}], "actions": ["Admin", "Read", "Write", "List"]}
-        (self.directory / "s3.json").write_text(json.dumps({"identities": [identity]}), encoding="utf-8")
+        (self.directory / "s3.json").write_text(json.dumps({"identities": [identity]}))
         ports = {f"{part}.port{kind}": free_port() for part in PARTS for kind in ("", ".grpc")}
         self._sockets = [path for port in ports.values() for path in (Path(f"/tmp/seaweedfs-{part}-grpc-{port}.sock") for part in PARTS)]
         options = {
@@ -96,7 +94,7 @@ class SeaweedFS:
         with self.client() as client:
             try:
                 client.create_bucket(Bucket=BUCKET)
-            except (BotoCoreError, ClientError):
+            except BotoCoreError, ClientError:
                 return False
         return True
 

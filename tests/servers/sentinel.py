@@ -5,8 +5,6 @@ with SentinelGroup(binary) as group:
     group.servers[0].kill()
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 from pathlib import Path
@@ -45,7 +43,7 @@ class SentinelServer(RedisServer):
         """Start the Sentinel. After a restart it keeps its saved state."""
         config = self.directory / "sentinel.conf"
         if not config.exists():
-            config.write_text(self._text, encoding="utf-8")
+            config.write_text(self._text)
         self.run(self._sentinel_binary, config, "--sentinel")
         if wait:
             self.wait_for_startup(lambda: self.raw_reply("PING") is not None)

@@ -1,7 +1,5 @@
 """Three real agents on loopback that have one of everything an operator can change, and need no server."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -79,7 +77,7 @@ async def small_site(tmp_path: Path, checks: Mapping[str, object] | None = None)
     api = {node: f"127.0.0.1:{free_port()}" for node in NODES}
     haproxy = {"socket": str(tmp_path / "haproxy.sock"), "backend": "shop", "servers": {"blue": ["b1"], "green": ["g1"]}}
     tokens = tmp_path / "tokens.yaml"
-    tokens.write_text(f"tokens: [{{name: anna, roles: [operator], token: {TOKEN}}}]", encoding="utf-8")
+    tokens.write_text(f"tokens: [{{name: anna, roles: [operator], token: {TOKEN}}}]")
     tokens.chmod(0o600)
     configuration = {
         "api": {"tokens_file": str(tokens)},

@@ -8,8 +8,6 @@ Compared with rackspace-spot/spot-go-sdk (api/v1: auth.go, org.go, types.go, bac
 the next exchange. These files do not list the values of `phase` and `bidStatus`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """An HTTP server on loopback that sends the same response to every request."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 

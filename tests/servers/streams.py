@@ -1,12 +1,8 @@
 """A minimal TCP server on loopback that leaves no socket open at its end, not even one that it has only just accepted."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
-
-from agent.toolkit.connections import abort
 
 Handler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 ACCEPT_ITERATIONS = 3
@@ -41,7 +37,7 @@ async def serving(handle: Handler) -> AsyncIterator[int]:
             await asyncio.sleep(0)
         server.close()
         for writer in writers:
-            abort(writer.transport)
+            writer.transport.abort()
         if handler_tasks:
             await asyncio.wait(handler_tasks, timeout=SHUTDOWN_TIMEOUT_S)
         await asyncio.sleep(0)  # the transports close in the next loop iteration

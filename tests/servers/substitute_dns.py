@@ -4,8 +4,6 @@ Unlike a real one, it is authoritative for every name, never answers NXDOMAIN or
 of 5 s, and is the zone's only server. tests/servers/name_servers.py has real ones.
 """
 
-from __future__ import annotations
-
 import socketserver
 import threading
 from collections.abc import Callable, Iterator, Sequence

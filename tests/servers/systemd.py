@@ -6,8 +6,6 @@ with SystemdServer() as host:
     host.systemctl("start", "job.service")
 """
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from pathlib import Path

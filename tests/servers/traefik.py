@@ -4,8 +4,6 @@ with TraefikServer(binary, DYNAMIC) as traefik:
     traefik.start()
 """
 
-from __future__ import annotations
-
 import urllib.error
 import urllib.request
 from pathlib import Path
@@ -28,7 +26,7 @@ class TraefikServer(OneProcess):
         self.port = free_port()
         self.web_port = free_port()
         self.dynamic_file = self.directory / "dynamic.yaml"
-        self.dynamic_file.write_text(dynamic, encoding="utf-8")
+        self.dynamic_file.write_text(dynamic)
         self._command = [
             str(binary),
             f"--entrypoints.traefik.address=127.0.0.1:{self.port}",
@@ -55,7 +53,7 @@ class TraefikServer(OneProcess):
     def change(self, dynamic: str) -> None:
         """Replace the dynamic configuration atomically. If the file were written in place, Traefik could read it while it is empty."""
         new = self.dynamic_file.with_suffix(".new")
-        new.write_text(dynamic, encoding="utf-8")
+        new.write_text(dynamic)
         new.replace(self.dynamic_file)
 
     def _is_ready(self) -> bool:

@@ -1,7 +1,5 @@
 """A traffic split on loopback: Consul, two proxies with their agents, a third agent without a proxy, both sides, and steady clients."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -59,7 +57,7 @@ class Shop:
         for node in NODES:
             proxy = self.proxies.get(node, self.proxies["edge1"])
             shop = {"on": list(EDGES), "sides": {side: {"needs": [side]} for side in SIDES}, proxy.kind: proxy.options, **split}
-            self.file(node).write_text(yaml.safe_dump({**tree, "traffic": {"shop": shop}}, sort_keys=False), encoding="utf-8")
+            self.file(node).write_text(yaml.safe_dump({**tree, "traffic": {"shop": shop}}, sort_keys=False))
 
     def file(self, node):
         return self.folder / f"{node}.yaml"
@@ -152,7 +150,7 @@ class Shop:
 
     def logged(self, event):
         """Return how often the agents have logged this event."""
-        return sum((self.folder / f"{node}.log").read_text(encoding="utf-8").count(f'"event": "{event}"') for node in NODES)
+        return sum((self.folder / f"{node}.log").read_text().count(f'"event": "{event}"') for node in NODES)
 
     @property
     def failures(self):

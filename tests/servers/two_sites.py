@@ -1,7 +1,5 @@
 """The demo's group in two sites, each with its own coordinator: pg1 and pg2 are in east, which is active first, and pg3 in west."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import sys

@@ -1,7 +1,5 @@
 """A real watchdog process for a test, which talks to it directly instead of through the agent's client."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket

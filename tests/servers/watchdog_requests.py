@@ -1,7 +1,5 @@
 """A watchdog for one test, and the requests that only tests make, sent over the agent's connection to it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -3,8 +3,6 @@
 A test calls the `with_...` methods, then `start`. All settings but the channels' `after` and the heartbeat's interval are the defaults.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os
@@ -76,7 +74,7 @@ class WatchedSite:
 
     def _secret(self, name: str, text: str) -> str:
         file = self.folder / name
-        file.write_text(text, encoding="utf-8")
+        file.write_text(text)
         file.chmod(0o600)
         return str(file)
 
@@ -234,8 +232,8 @@ class WatchedSite:
         """Stop each worker together with the supervisor that would replace it. Only a node of a group has them."""
         (node,) = self.sections["checks"]["shop"]["on"]
         log = self.folder / f"agent.{node}.log"
-        eventually(lambda: "shop is healthy" in log.read_text(encoding="utf-8"))
-        lines = log.read_text(encoding="utf-8").splitlines()
+        eventually(lambda: "shop is healthy" in log.read_text())
+        lines = log.read_text().splitlines()
         (supervisor,) = (json.loads(line)["pid"] for line in lines if "check_worker.started" in line)
         for pid in (supervisor, *map(int, Path(f"/proc/{supervisor}/task/{supervisor}/children").read_text(encoding="ascii").split())):
             freeze(pid)
@@ -244,7 +242,7 @@ class WatchedSite:
     def kill_server(self, name: str) -> None:
         """Kill a member's Redis so that its agent cannot start it again."""
         assert self.group is not None
-        with self.group.config_file(name).open("a", encoding="utf-8") as file:
+        with self.group.config_file(name).open("a") as file:
             file.write("no-such-setting yes\n")
         self.group.kill(name)
 
@@ -275,9 +273,9 @@ class WatchedSite:
     def stop_backup_reports(self) -> None:
         """Give only the leader a configuration without backups."""
         file = self.folder / "quorate.yaml"
-        tree = yaml.safe_load(file.read_text(encoding="utf-8"))
+        tree = yaml.safe_load(file.read_text())
         del tree["groups"]["cache"]["backups"]
-        file.write_text(yaml.safe_dump(tree, sort_keys=False), encoding="utf-8")
+        file.write_text(yaml.safe_dump(tree, sort_keys=False))
         assert self.supervisor.send_signal(f"agent {self.primary}", signal.SIGHUP)
 
     def revoke_chat(self) -> None:

@@ -1,7 +1,5 @@
 """A webhook receiver for notifications: an HTTP server on loopback that records requests and responds as the test specifies."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Real proxies on loopback in front of the sides blue and green, and the application that both sides run."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import Counter
@@ -160,8 +158,8 @@ class WeightedNginx(NginxServer):
         upgrade = "proxy_http_version 1.1; proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection upgrade;"
         upgrade += " proxy_read_timeout 1h;"
         locations = f"access_log {self.access_log} quorate_app; location /ws {{ proxy_pass http://app; {upgrade} }} location / "
-        self.config.write_text(self.config.read_text(encoding="utf-8").replace("location / ", locations), encoding="utf-8")
-        self.file.write_text(f"{HEADER}upstream app {{ server 127.0.0.1:1 down; }}\nlog_format quorate_app -;\n", encoding="utf-8")
+        self.config.write_text(self.config.read_text().replace("location / ", locations))
+        self.file.write_text(f"{HEADER}upstream app {{ server 127.0.0.1:1 down; }}\nlog_format quorate_app -;\n")
         self.clients = f"http://127.0.0.1:{self.port}"
         self.options = {
             "path": str(self.file),

@@ -4,8 +4,6 @@ It uses all cores, and exits with 1 if a mutant survives. The tests only try the
 but does not fail them.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys
@@ -26,7 +24,7 @@ def main() -> int:
     parser.add_argument("names", nargs="*", metavar="NAME", help="mutants to check (default: all)")
     parser.add_argument("--most", type=int, default=mutants.MAX_RUNS, help="maximum number of runs for each mutant")
     arguments = parser.parse_args()
-    seeds: dict[str, int] = json.loads(CAUGHT_SEEDS_FILE.read_text(encoding="utf-8")) if CAUGHT_SEEDS_FILE.exists() else {}
+    seeds: dict[str, int] = json.loads(CAUGHT_SEEDS_FILE.read_text()) if CAUGHT_SEEDS_FILE.exists() else {}
     survived = []
 
     def record_result(result: MutantResult) -> None:
@@ -40,7 +38,7 @@ def main() -> int:
     with run.quiet():
         is_complete = runner.check_all_mutants(record_result, cpu_count(), max_runs=arguments.most, names=arguments.names or None)
     current_seeds = {name: seeds[name] for name in sorted(seeds) if name in mutants.BY_NAME}
-    CAUGHT_SEEDS_FILE.write_text(json.dumps(current_seeds, indent=1) + "\n", encoding="utf-8")
+    CAUGHT_SEEDS_FILE.write_text(json.dumps(current_seeds, indent=1) + "\n")
     return int(bool(survived) or not is_complete)
 
 

@@ -1,7 +1,5 @@
 """Reports a failing run: its shrunk plan, the end of its trace, and how to reproduce it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from agent.toolkit import codec
@@ -24,7 +22,9 @@ def failure_report(plan: Plan, *, tries: int = shrink.MAX_TRIES) -> str | None:
     plan = shrink.shrink(plan, result, tries=tries).plan
     world, result = run.run_traced(plan)
     summary = f"seed {plan.seed} breaks {result.violation} at {result.at_s:.3f} s: {result.sentence}"
-    instructions = f"To reproduce it, save the plan below and run python -m tests.simulator --trace --plan FILE\n{codec.dumps(plan).decode()}"
+    instructions = (
+        f"To reproduce it, save the plan below and run python -m tests.simulator --trace --plan FILE\n{codec.dumps(plan).decode()}"
+    )
     return f"{summary}\n\n{format_world(world, TRACE_TAIL_LINES)}\n\n{instructions}"
 
 

@@ -1,7 +1,5 @@
 """Mutants that let an agent both vote against the leader and acknowledge it. Only exploring the order of single steps catches them."""
 
-from __future__ import annotations
-
 from contextlib import AbstractContextManager
 from dataclasses import replace
 

@@ -6,8 +6,6 @@ Seeds run in batches, and each clean batch extends the row of this version. An i
 starts at the row's next seed continues the row. The exit code is the simulator's.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import re
@@ -94,7 +92,7 @@ def main() -> int:
             return code
         row = batch if row is None else row.merged_with(batch)
         first = row.next_seed
-        MEASUREMENTS_PAGE.write_text(with_row(MEASUREMENTS_PAGE.read_text(encoding="utf-8"), row), encoding="utf-8")
+        MEASUREMENTS_PAGE.write_text(with_row(MEASUREMENTS_PAGE.read_text(), row))
     sys.stdout.write(f"{row}\n{MEASUREMENTS_PAGE.relative_to(ROOT)} has been updated\n")
     return 0
 
@@ -153,7 +151,7 @@ def format_summary(report: Mapping[str, object]) -> str:
 
 
 def read_rows() -> tuple[Row, ...]:
-    matches = ROW_PATTERN.finditer(MEASUREMENTS_PAGE.read_text(encoding="utf-8"))
+    matches = ROW_PATTERN.finditer(MEASUREMENTS_PAGE.read_text())
     return tuple(_parse_row(match) for match in matches)
 
 

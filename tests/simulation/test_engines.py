@@ -1,7 +1,5 @@
 """Random runs with the other engines: Redis, which can lose data, and a stateless service. No invariant may be violated."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.simulation.failure_report import failure_report

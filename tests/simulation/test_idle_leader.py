@@ -1,7 +1,5 @@
 """An idle group writes no decision records, which would displace those of its last failover."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 

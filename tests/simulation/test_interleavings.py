@@ -3,8 +3,6 @@
 No order violates an invariant, and removing a safety rule causes a violation within a few steps.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from contextlib import AbstractContextManager

@@ -4,8 +4,6 @@ caught.json records the seed that last caught each mutant (`python -m tests.simu
 run is usually enough. If it no longer works after a change of rules or faults, the test searches up to the documented number of runs.
 """
 
-from __future__ import annotations
-
 import json
 from contextlib import nullcontext
 from dataclasses import replace
@@ -22,7 +20,7 @@ from tests.simulator.mutants import runner
 from tests.simulator.mutants.mutant import Mutant
 from tests.simulator.plan import SessionEnd
 
-CAUGHT_SEEDS: dict[str, int] = json.loads(CAUGHT_SEEDS_FILE.read_text(encoding="utf-8"))
+CAUGHT_SEEDS: dict[str, int] = json.loads(CAUGHT_SEEDS_FILE.read_text())
 SMOKE_MUTANTS = tuple(mutant for mutant in mutants.MUTANTS if CAUGHT_SEEDS.get(mutant.name) == 0)[1:4]
 SMOKE_SCHEDULES = {
     *("holder-cut-off", "agent-gone", "frozen-with-its-watchdog", "promised-then-cut", "vote-of-an-older-epoch"),

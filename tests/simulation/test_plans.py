@@ -1,7 +1,5 @@
 """Replays the shrunk plans that once violated an invariant. Each file is named after the bug that it found."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A seed always produces the same run, regardless of the process, the hash seed, earlier runs and the number of processes."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

@@ -3,8 +3,6 @@
 A failure is reported with its shrunk plan and the end of its trace.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from tests.simulation.failure_report import failure_report

@@ -1,7 +1,5 @@
 """Removing any one operation from the takeover transaction causes a failing run with a readable trace."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import time

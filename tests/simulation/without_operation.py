@@ -4,8 +4,6 @@ It runs directed schedules and random seeds on all cores until an invariant is v
 trace, and exits with 1. Exit code 0 means that the omission was not detected.
 """
 
-from __future__ import annotations
-
 import functools
 import sys
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 A process that has exited never runs again.
 """
 
-from __future__ import annotations
-
 import abc
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Connects the agent's real control loop and executors to simulated I/O, as daemon/groups.py does to real I/O."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

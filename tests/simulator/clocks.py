@@ -4,8 +4,6 @@ The `boot` clock advances while the host is suspended, and the `raw` clock does 
 each host, because the agent must never compare the clocks of two machines.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """The state of one run's hosts, network and Consul, and the questions that are asked about it."""
 
-from __future__ import annotations
-
 from agent.coordination.coordinator import Snapshot
 from agent.coordination.values import decode_lease
 from agent.decision.decide import Decision

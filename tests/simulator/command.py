@@ -4,8 +4,6 @@ Exit codes: 0 if no invariant broke and every requested mutant was caught, other
 report. It affects nothing outside its own processes.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 
@@ -26,7 +24,8 @@ MAX_DRIFT_PERCENT = 50.0
 app = typer.Typer(add_completion=False, pretty_exceptions_enable=False, rich_markup_mode=None)
 
 CoordinatorOption = Annotated[
-    CoordinatorName | None, typer.Option("--coordinator", help="Coordinator to simulate (default: depends on the seed).", show_default=False)
+    CoordinatorName | None,
+    typer.Option("--coordinator", help="Coordinator to simulate (default: depends on the seed).", show_default=False),
 ]
 DRIFT_HELP = "Maximum clock rate error (default: the supported limit)."
 INTERLEAVINGS_HELP = "Explore all orderings of a few hosts' steps instead, up to this many states (12000 take a minute)."
@@ -36,7 +35,9 @@ DriftOption = Annotated[
 InterleavingsOption = Annotated[
     int | None, typer.Option("--interleavings", min=100, metavar="STATES", help=INTERLEAVINGS_HELP, show_default=False)
 ]
-EngineOption = Annotated[EngineName | None, typer.Option("--engine", "-e", help="Service to simulate (default: postgres).", show_default=False)]
+EngineOption = Annotated[
+    EngineName | None, typer.Option("--engine", "-e", help="Service to simulate (default: postgres).", show_default=False)
+]
 
 
 @app.command()

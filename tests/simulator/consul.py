@@ -9,8 +9,6 @@ It reproduces the behaviour of the real Consul that can endanger a lease:
 For etcd, a plan changes two things: sessions never expire, and a restore may raise the index instead of taking it back.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ With `runs: leader`, the service is active while any of its processes is alive. 
 the leader. A marker on the host's disk preserves that across agent restarts, and a fence kills nothing.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import ClassVar
 

@@ -1,7 +1,5 @@
 """The states from which the rules cannot continue by design, so that a run may end with an operator's `failover` or `recover`."""
 
-from __future__ import annotations
-
 from agent.decision.lease import lease_key
 from tests.simulator.plan import GROUP
 from tests.simulator.redis import RedisServer

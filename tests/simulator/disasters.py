@@ -3,8 +3,6 @@
 A run has at most one disaster. It is drawn separately from the other faults, which continue before and after it.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from random import Random
 

@@ -1,7 +1,5 @@
 """The agent's simulated disk. Durable writes survive a power failure, others only an agent restart, and a full disk stores nothing."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass, field, replace
 

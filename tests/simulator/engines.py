@@ -3,8 +3,6 @@
 All engines share everything else: hosts, clocks, network, Consul, faults, watchdogs and the agent's own code.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from enum import StrEnum

@@ -4,8 +4,6 @@ The name of each function is the fault's kind in saved plans. A fault after whic
 must then heal through the commands that `status` prints.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """A simulated host: its server, watchdog, kernel fences, disk and current agent process."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from agent.decision.view import Inventory

@@ -1,7 +1,5 @@
 """The safety invariants. The world reports every event that could violate one, and the first violation ends the run."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from dataclasses import replace

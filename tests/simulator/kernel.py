@@ -1,23 +1,18 @@
 """The fences that a host's kernel enforces without any process: the port filter, and the lifetime of the VIP."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
-from typing import TypeVar
 
 from actions.base import ActionTooLate
 from actions.port import MIN_LEASE_MS, PortExpired, PortFilter, PortFilterState
 from agent.toolkit.threads import Ticket
 from tests.simulator.machine import Machine
 
-T = TypeVar("T")
-
 
 class InlineRunner:
     """An `agent.group.fences.kernel_lease.Runner` without a thread, because the kernel responds in under 0.1 ms."""
 
-    async def run(self, work: Callable[[Ticket], T], timeout_s: float) -> T:  # noqa: ARG002
+    async def run[T](self, work: Callable[[Ticket], T], timeout_s: float) -> T:  # noqa: ARG002
         return work(Ticket())
 
     def stop(self) -> None:

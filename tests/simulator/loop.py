@@ -5,8 +5,6 @@ scheduled, so a seed always produces the same run. If the loop keeps running wit
 `Livelock` is raised.
 """
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 from collections import deque
@@ -65,7 +63,7 @@ class VirtualLoop(asyncio.AbstractEventLoop):
         self.last_run_s = self._clock()
         limit = self.last_run_s + EPSILON_S
         callbacks_run = 0
-        asyncio._set_running_loop(self)  # noqa: SLF001 - asyncio's own loops do the same
+        asyncio._set_running_loop(self)
         self.is_dispatching = True
         try:
             while True:
@@ -85,7 +83,7 @@ class VirtualLoop(asyncio.AbstractEventLoop):
                     raise Livelock(f"an agent never becomes idle: {handle!r}")
         finally:
             self.is_dispatching = False
-            asyncio._set_running_loop(None)  # noqa: SLF001 - asyncio's own loops do the same
+            asyncio._set_running_loop(None)
 
     def next_timer_s(self) -> float | None:
         """Return when the next timer is due, in the host's monotonic time, or None if there is no timer."""

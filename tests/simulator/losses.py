@@ -1,7 +1,5 @@
 """The invariants `no-silent-loss` and `true-loss-bound`: an override gives up only what an operator confirmed, until `reinit`."""
 
-from __future__ import annotations
-
 from agent.coordination.values import decode
 from agent.decision.lease import Override, order_key
 from agent.decision.operator.order import DataLoss, Order

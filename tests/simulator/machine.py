@@ -1,7 +1,5 @@
 """The hardware of a simulated host: its power and its clocks. host.py adds what runs on it."""
 
-from __future__ import annotations
-
 from agent.decision.group import GroupSpec
 from agent.toolkit.instant import Instant
 from tests.simulator.clocks import HostClocks

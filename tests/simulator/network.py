@@ -4,8 +4,6 @@ A message on a cut link is either lost or arrives much later, as after a TCP ret
 therefore arrive after everything has changed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 

@@ -4,8 +4,6 @@ The operator hesitates at the prompt, and sometimes cancels. A host is assumed d
 two sites and that site has had neither a primary nor a recovery for ASSUME_DOWN_AFTER_S.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Awaitable, Callable, Collection
 from dataclasses import replace

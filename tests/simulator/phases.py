@@ -4,8 +4,6 @@ In the first phase the plan's faults are injected, and each invariant is checked
 faults end, and there must be a primary within a time limit.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from functools import partial
 

@@ -4,8 +4,6 @@ This is swarm testing: each run uses only some kinds of fault and its own mix of
 faults are listed before the run starts, so that the list can be shrunk after a failure.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from random import Random

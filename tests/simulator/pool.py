@@ -4,8 +4,6 @@ Each idle worker takes the next item, so results arrive in no particular order; 
 does not grow with the number of items. Only the parent handles Ctrl-C. A worker exits when its parent is gone.
 """
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 import signal
@@ -19,7 +17,6 @@ from agent.toolkit.errors import QuorateError
 if TYPE_CHECKING:
     from multiprocessing.context import ForkProcess
 
-Item = TypeVar("Item")
 ResultT = TypeVar("ResultT")
 
 FORK = multiprocessing.get_context("fork")
@@ -35,7 +32,7 @@ def cpu_count() -> int:
     return len(os.sched_getaffinity(0))
 
 
-def parallel_map(work: Callable[[Item], ResultT], items: Sequence[Item], jobs: int) -> Generator[ResultT, None, None]:
+def parallel_map[Item, ResultT](work: Callable[[Item], ResultT], items: Sequence[Item], jobs: int) -> Generator[ResultT]:
     """Yield `work(item)` for each item, in order of completion. Raise `WorkerDied` if a worker is killed.
 
     Closing or exhausting the generator ends all workers.

@@ -4,8 +4,6 @@ It runs independently of its agent: a promotion that was requested finishes by i
 sealed, and a former primary comes up writable if it is not. LSNs count writes. Everything in `log` is on disk.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import ClassVar

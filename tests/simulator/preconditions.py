@@ -3,8 +3,6 @@
 No invariant may depend on the results, so a failure that was injected is never healed.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from random import Random
 

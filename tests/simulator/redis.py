@@ -8,8 +8,6 @@ With an append-only file, all data survives except the last writes before a powe
 the position next to that file, with a short delay.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass, field, replace
@@ -393,7 +391,7 @@ class SimulatedRedisAdapter(SimulatedService):
                 raise ActionError(f"{successor} did not receive the last writes")
             position = server.position
             await guard.step("demote")
-        except (ActionError, asyncio.CancelledError):
+        except ActionError, asyncio.CancelledError:
             if self._host.agent is self._agent:
                 server.paused_until_s = 0.0
             raise

@@ -1,7 +1,5 @@
 """The clients' writes to the simulated servers, their replication, and their acknowledgement."""
 
-from __future__ import annotations
-
 from agent.decision.view import ServiceState
 from tests.simulator.clocks import UNIX_TIME_S
 from tests.simulator.cluster import Cluster

@@ -3,8 +3,6 @@
 The same runs in any order give the same report, except for their CPU time.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Mapping

@@ -3,8 +3,6 @@
 An unexpected exception in the agent ends its run like a violated invariant (`no-error`). It never ends the whole search.
 """
 
-from __future__ import annotations
-
 import contextlib
 import gc
 import logging

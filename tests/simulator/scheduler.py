@@ -1,7 +1,5 @@
 """The time and the randomness of one run: an event queue, which stops at the first violated invariant, and the trace."""
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable
 from dataclasses import dataclass

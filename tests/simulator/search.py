@@ -3,8 +3,6 @@
 The number of processes affects only the duration, not the results.
 """
 
-from __future__ import annotations
-
 import functools
 import time
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Each action takes time, may fail at random, and changes the database only while 
 which finishes by itself once it was requested.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from pathlib import Path

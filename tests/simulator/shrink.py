@@ -4,8 +4,6 @@ Every try is a whole run, so the number of tries and the time are limited, and t
 that is kept has been run and has failed.
 """
 
-from __future__ import annotations
-
 import functools
 import time
 from collections.abc import Callable, Iterator

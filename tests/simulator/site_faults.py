@@ -3,8 +3,6 @@
 The members are in the sites east and west. Either they share one Consul with a witness in a third site, or each site has its own Consul.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from random import Random
 

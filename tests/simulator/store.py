@@ -3,8 +3,6 @@
 When a session ends, its keys are unlocked and their index advances.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 
 from agent.coordination.coordinator import Committed, Refused, Snapshot

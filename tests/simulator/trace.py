@@ -3,8 +3,6 @@
 `EVENTS` explains every event name that the world logs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from enum import Enum

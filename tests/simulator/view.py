@@ -1,7 +1,5 @@
 """Runs the simulator and prints the result: a report of many runs, the trace of one, or the mutants."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
@@ -355,7 +353,7 @@ def _show_failure(options: SimulateOptions, summary: SimulationReport, shrunk: S
         show_trace(console(), lines, hidden=len(ending.trace) - len(lines))
         _show_end(world, ending)
         if options.save is None:
-            echo("To reproduce it, save the next line to a file (or use --save FILE) and run `python -m tests.simulator --trace --plan FILE`.")
+            echo("To reproduce it, save the next line (or use --save FILE) and run `python -m tests.simulator --trace --plan FILE`.")
             echo(codec.dumps(shrunk.plan).decode())
     _save(options, shrunk.plan)
 

@@ -1,7 +1,5 @@
 """The simulated way in which an agent assigns and removes the VIP."""
 
-from __future__ import annotations
-
 import asyncio
 
 from actions.base import Guard, Lifetime

@@ -4,8 +4,6 @@ Only the process is simulated. It can be dead or frozen, a fence takes some time
 writable is polled. The watchdog outlives the agent.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from pathlib import Path

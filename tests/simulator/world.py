@@ -1,7 +1,5 @@
 """The world of one run: a cluster with the plan's engine, the clients, the operator and the invariants."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from tests.simulator.agent_process import AgentProcess

@@ -1,7 +1,5 @@
 """The invariant `no-acknowledged-loss`: which writes clients rely on, and which of them a promoted member may lack."""
 
-from __future__ import annotations
-
 from agent.coordination.heartbeat import decode_heartbeat
 from agent.decision.election.quorum import FRESH_PERIODS
 from agent.decision.lease import LeaseRecord

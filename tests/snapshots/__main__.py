@@ -1,7 +1,5 @@
 """Regenerates the snapshots: python -m tests.snapshots"""
 
-from __future__ import annotations
-
 from tests.snapshots.outputs import DIRECTORY, outputs
 
 
@@ -11,7 +9,7 @@ def main() -> None:
         if path.name not in current:
             path.unlink()
     for name, text in current.items():
-        (DIRECTORY / name).write_text(text, encoding="utf-8")
+        (DIRECTORY / name).write_text(text)
 
 
 if __name__ == "__main__":

@@ -3,8 +3,6 @@
 After an intended change, run `python -m tests.snapshots` and review the diff.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path

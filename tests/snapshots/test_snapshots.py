@@ -1,7 +1,5 @@
 """The complete output of status, explain, history, gate and a notification matches the text files in this directory."""
 
-from __future__ import annotations
-
 from tests.snapshots.outputs import DIRECTORY, outputs
 
 
@@ -9,4 +7,4 @@ def test_the_output_matches_the_snapshots() -> None:
     current = outputs()
     assert sorted(path.name for path in DIRECTORY.glob("*.txt")) == sorted(current)
     for name, text in current.items():
-        assert text == (DIRECTORY / name).read_text(encoding="utf-8"), f"{name} differs; if intended, run: python -m tests.snapshots"
+        assert text == (DIRECTORY / name).read_text(), f"{name} differs; if intended, run: python -m tests.snapshots"

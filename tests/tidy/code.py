@@ -1,7 +1,5 @@
 """Reads the repository's files and parses its Python modules, for the code style checks. It executes none of them."""
 
-from __future__ import annotations
-
 import ast
 import fnmatch
 import functools
@@ -50,7 +48,7 @@ class Module:
 @functools.cache
 def ignored_patterns() -> tuple[str, ...]:
     """Return the patterns of .gitignore without their slashes, and `.git`."""
-    lines = (ROOT / ".gitignore").read_text(encoding="utf-8").splitlines()
+    lines = (ROOT / ".gitignore").read_text().splitlines()
     return (".git", *(line.strip().rstrip("/").lstrip("/") for line in lines if line.strip() and not line.startswith("#")))
 
 
@@ -99,8 +97,8 @@ def existing_text(path: str) -> str:
 def text_of(path: str) -> str:
     """Return a file's text, or an empty string if it is not UTF-8 or has been deleted meanwhile."""
     try:
-        return (ROOT / path).read_text(encoding="utf-8")
-    except (UnicodeDecodeError, FileNotFoundError):
+        return (ROOT / path).read_text()
+    except UnicodeDecodeError, FileNotFoundError:
         return ""
 
 

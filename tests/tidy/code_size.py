@@ -3,8 +3,6 @@
 The limits are enforced by rules.py. The medians are only informational.
 """
 
-from __future__ import annotations
-
 import statistics
 from collections.abc import Sequence
 

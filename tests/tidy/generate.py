@@ -4,8 +4,6 @@ It also generates the benchmark's tables and chart from its published results.
 python -m tests.tidy.generate
 """
 
-from __future__ import annotations
-
 import inspect
 import json
 import posixpath
@@ -171,10 +169,10 @@ def _commands(command: Any, parent: Any, name: str) -> Iterator[Any]:
 def contents() -> str:
     """Return the manual's table of contents, from the site's navigation and the title of each page."""
     sections = []
-    for entry in yaml.safe_load((ROOT / "mkdocs.yml").read_text(encoding="utf-8"))["nav"]:
+    for entry in yaml.safe_load((ROOT / "mkdocs.yml").read_text())["nav"]:
         ((heading, pages),) = entry.items()
         if isinstance(pages, list):
-            titles = {page: (ROOT / page).read_text(encoding="utf-8").partition("\n")[0].removeprefix("# ") for page in pages}
+            titles = {page: (ROOT / page).read_text().partition("\n")[0].removeprefix("# ") for page in pages}
             links = "".join(f"- [{title}]({posixpath.relpath(page, 'docs')})\n" for page, title in titles.items())
             sections.append(f"## {heading}\n\n{links}")
     return "\n".join(sections)
@@ -209,17 +207,17 @@ def files() -> Mapping[str, str]:
     trouble = results.published_trouble()
     parts.setdefault("README.md", {})["passing-trouble"] = trouble_report.headline(trouble)
     parts.setdefault("docs/measurements.md", {})["passing-trouble"] = trouble_report.section(trouble)
-    texts = {path: (ROOT / path).read_text(encoding="utf-8") for path in parts}
+    texts = {path: (ROOT / path).read_text() for path in parts}
     for path, sections in parts.items():
         for name, part in sections.items():
             texts[path] = replace_section(texts[path], name, part)
-    return {**texts, **images, "docs/rules.md": update_page((ROOT / "docs/rules.md").read_text(encoding="utf-8"))}
+    return {**texts, **images, "docs/rules.md": update_page((ROOT / "docs/rules.md").read_text())}
 
 
 def main() -> int:
     texts = {**files(), "config/schema.json": json.dumps(schema(), indent=2, ensure_ascii=False) + "\n"}
     for path, text in texts.items():
-        (ROOT / path).write_text(text, encoding="utf-8")
+        (ROOT / path).write_text(text)
     return 0
 
 

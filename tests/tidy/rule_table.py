@@ -1,7 +1,5 @@
 """Renders the rule table as Markdown for docs/rules.md. `python -m tests.tidy.generate` updates the page."""
 
-from __future__ import annotations
-
 import textwrap
 from collections.abc import Callable, Iterator
 from types import CodeType, ModuleType

@@ -3,8 +3,6 @@
 test_rules.py runs them over the repository, and also runs each over a bad example to prove that it can fail.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Callable, Iterator
@@ -34,7 +32,7 @@ SKIPS = re.compile(
 SKIP_MODULE = "tests/plugins/left_out.py"
 CHOWN_FUNCTIONS = re.compile(r"(os|shutil)\.[fl]?chown")
 MAY_CHOWN = ("actions/ownership.py", "tests/servers/ownership.py")
-MAY_SLEEP = ("tests/polling.py", "tests/lab/")
+MAY_SLEEP = ("tests/polling.py", "tests/lab/", "tests/simulator/")
 MAY_COUNT_SLEEPS = {
     "actions/postgres/replication.py:is_done": "a number of samples of the WAL receiver is the evidence",
     "actions/postgres/settings.py:has_replayed_all": "a number of samples of the startup process is the evidence",
@@ -114,7 +112,7 @@ def _is_ellipsis(node: ast.stmt) -> bool:
 
 
 def no_fixed_sleeps(module: Module) -> Iterator[str]:
-    """Tests poll (tests/polling.py) or move a fake clock; only the lab may wait for real time to pass."""
+    """Tests poll (tests/polling.py) or move a fake clock; only the lab may wait for real time to pass. The simulator's time is virtual."""
     if module.path.startswith(MAY_SLEEP):
         return
     imported = code.import_origins(module)

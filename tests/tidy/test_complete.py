@@ -1,7 +1,5 @@
 """Every command has an executor, every state has a scenario and a runbook heading, and every queried metric exists."""
 
-from __future__ import annotations
-
 import ast
 import dataclasses
 import re
@@ -74,5 +72,5 @@ def test_alerts_and_panels_read_only_metrics_that_exist() -> None:
 
 
 def test_at_most_ten_scenarios_are_exempt_from_the_comparison_of_downtimes() -> None:
-    exempt = [file.stem for file in (code.ROOT / "tests/lab/scenarios").rglob("*.yaml") if "\ndowntime_differs:" in file.read_text("utf-8")]
+    exempt = [file.stem for file in (code.ROOT / "tests/lab/scenarios").rglob("*.yaml") if "\ndowntime_differs:" in file.read_text()]
     assert 0 < len(exempt) <= 10, exempt

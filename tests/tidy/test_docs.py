@@ -1,7 +1,5 @@
 """The manual's links resolve, it names no missing page, and its reference tables are complete."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from importlib import import_module
@@ -111,7 +109,7 @@ async def test_plugin_example_in_the_manual_works(tmp_path: Path, monkeypatch: p
     page = code.text_of("docs/plugins.md")
     (example,) = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
     ((module, name),) = re.findall(r'^spool = "(\w+):(\w+)"$', page, re.MULTILINE)
-    (tmp_path / f"{module}.py").write_text(example, encoding="utf-8")
+    (tmp_path / f"{module}.py").write_text(example)
     monkeypatch.syspath_prepend(tmp_path)
     kind: type[AnyCheck] = getattr(import_module(module), name)
     (tmp_path / "spool").mkdir()

@@ -1,7 +1,5 @@
 """Generated text is up to date."""
 
-from __future__ import annotations
-
 from tests.tidy import code, generate
 
 

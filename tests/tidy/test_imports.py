@@ -4,8 +4,6 @@ ALLOWED_IMPORTS lists which directories may import which. LAYERS further restric
 the simulator. Few modules import the outermost packages (EDGES), and no module imports a package that pyproject.toml does not declare.
 """
 
-from __future__ import annotations
-
 import graphlib
 import re
 import sys

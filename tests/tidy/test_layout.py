@@ -1,7 +1,5 @@
 """No large file is committed."""
 
-from __future__ import annotations
-
 from tests.tidy import code
 
 MAX_FILE_BYTES = 1_000_000

@@ -1,7 +1,5 @@
 """requirements.lock matches pyproject.toml."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 

@@ -1,7 +1,5 @@
 """The table in docs/rules.md lists every command that a rule issues."""
 
-from __future__ import annotations
-
 from tests.scenarios.reading import load_all, run_scenario
 from tests.tidy.rule_table import command_names as ordered_by
 

@@ -1,7 +1,5 @@
 """Every module follows the style rules in rules.py, and every rule fails on an example that violates it."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.tidy import code, rules

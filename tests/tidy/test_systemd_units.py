@@ -3,8 +3,6 @@
 tests/lab/installation/test_debian_hosts.py runs the units under a real systemd.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """pytest's workers run exactly the tests of a tier, and a failed run leaves no process behind."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

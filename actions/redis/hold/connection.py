@@ -10,8 +10,10 @@ import socket
 import threading
 from collections.abc import Callable
 from typing import Any
+lazy from pathlib import Path
 
 from actions.redis.hold.messages import Endpoint, TlsFiles
+lazy from agent.toolkit.security.tls import Tls, TlsError
 
 CONNECT_TIMEOUT_S = 2.0
 RECONNECT_DELAY_S = 0.05
@@ -176,10 +178,6 @@ def _connect(endpoint: Endpoint) -> socket.socket:
 
 
 def _with_tls(connection: socket.socket, host: str, files: TlsFiles) -> socket.socket:
-    from pathlib import Path  # noqa: PLC0415 - these cost 5 MB
-
-    from agent.toolkit.security.tls import Tls, TlsError  # noqa: PLC0415 - as above
-
     arguments: dict[str, Any] = {key: Path(str(value)) if value and key in ("ca", "cert", "key") else value for key, value in files.items()}
     try:
         return Tls(**arguments).load().wrap_socket(connection, server_hostname=files["server_name"] or host)

@@ -12,7 +12,7 @@ import subprocess
 import sys
 from collections.abc import Callable
 from pathlib import Path
-from typing import Literal, TypeVar, cast
+from typing import Literal, cast
 
 import agent
 from actions.base import ActionError
@@ -29,8 +29,6 @@ POLL_S = 0.001
 MAX_ATTEMPTS = 3
 MAX_STATUS_BYTES = 1 << 16
 INHERITED_VARIABLES = ("PATH", "LD_LIBRARY_PATH", "LANG", "SSL_CERT_FILE", "SSL_CERT_DIR")
-
-T = TypeVar("T")
 
 
 class CannotHold(ActionError):
@@ -173,7 +171,7 @@ class HolderControl:
         except OSError:
             return True
 
-    async def _with_filter(self, use: Callable[[HoldFilter], T]) -> T:
+    async def _with_filter[T](self, use: Callable[[HoldFilter], T]) -> T:
         def run() -> T:
             with contextlib.closing(HoldFilter(self._group, self._node, self._port)) as packet_filter:
                 return use(packet_filter)

@@ -11,6 +11,8 @@ import typer
 
 from agent.cli.defaults import DEFAULT_FILE
 from agent.cli.options import ConfigOption, NodeOption, Output, OutputOption, require_configuration
+lazy from agent.daemon.app import App, run_agent
+lazy from agent.demo.demo import run as run_demo
 
 app = typer.Typer()
 
@@ -31,8 +33,6 @@ def agent(
 
     Example: quorate agent --config /etc/quorate/quorate.yaml --node pg1
     """
-    from agent.daemon.app import App, run_agent  # noqa: PLC0415 - it imports everything
-
     if not os.environ.get("QUORATE_CONFIG_FALLBACK"):
         require_configuration(config)
     if dry_run:
@@ -69,6 +69,4 @@ def demo(
 
     Example: quorate demo --watch
     """
-    from agent.demo.demo import run as run_demo  # noqa: PLC0415 - it imports everything
-
     raise typer.Exit(run_demo(pg_bin, watch=watch, output=output.value))

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 from collections.abc import Iterator
 from enum import StrEnum
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -35,9 +35,8 @@ from agent.reporting.job_status import JobList
 from agent.reporting.status import from_json
 from agent.toolkit.errors import ConfigurationError, QuorateError, UsageError
 from agent.toolkit.text import size_text
-
-if TYPE_CHECKING:
-    from agent.engines.backup_tool import BackupTool
+lazy from agent.configuration.host_needs import require_os_users
+lazy from agent.engines.backup_tool import BackupTool, backup_tool_of
 
 app = typer.Typer(help="Set up, take and list backups.", no_args_is_help=True)
 
@@ -242,8 +241,5 @@ def _require_backups_configured(configuration: Configuration, group: str) -> Non
 
 
 def _backup_tool(configuration: Configuration, group: str, node: str) -> BackupTool:
-    from agent.configuration.host_needs import require_os_users  # noqa: PLC0415 - slow, and not always needed
-    from agent.engines.backup_tool import backup_tool_of  # noqa: PLC0415 - slow, and not always needed
-
     require_os_users(configuration, node)
     return backup_tool_of(configuration, group, node)

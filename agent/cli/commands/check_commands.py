@@ -10,6 +10,8 @@ from enum import StrEnum
 from typing import Annotated
 
 import typer
+lazy from rich.table import Table
+lazy from rich.text import Text
 
 from agent.cli.defaults import DEFAULT_FILE
 from agent.cli.options import ConfigOption, NodeOption, console, echo, echo_json, echo_stderr, load_configuration, local_node
@@ -25,6 +27,7 @@ from agent.toolkit.security.masked_output import masked_output
 from agent.toolkit.text import size_text, without_controls
 from checks.base import Check, Result, Status, Unit
 from checks.measuring import Measured
+lazy from agent.cli.views.status_view import COLOURS
 
 MAX_CONCURRENT_CHECKS = 32
 GRACE_S = 1.0
@@ -143,11 +146,6 @@ def _worst_status(check_results: CheckResults) -> str:
 
 
 def _show_table(check_results: CheckResults) -> None:
-    from rich.table import Table  # noqa: PLC0415 - slow; only for tables
-    from rich.text import Text  # noqa: PLC0415 - slow, and not always needed
-
-    from agent.cli.views.status_view import COLOURS  # noqa: PLC0415 - it imports rich
-
     table = Table("Check", "Type", "Level", "Status", "ms", "Message", box=None, pad_edge=False)
     for scheduled, result, _ in check_results:
         status = Text(result.status.value, COLOURS[result.status.value])

@@ -33,6 +33,11 @@ from agent.decision.findings import FindingState
 from agent.decision.severity import Severity
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import ConfigurationError, CoordinationError, QuorateError, UsageError
+lazy from agent.configuration import site_loss
+lazy from agent.coordination.cluster.coordinator import ClusterCoordinator
+lazy from agent.node.wiring import open_coordinator
+lazy from agent.preconditions.catalogue import applicable
+lazy from agent.preconditions.testing import run_once
 
 app = typer.Typer(help="Validate, reload or show the configuration.", no_args_is_help=True)
 
@@ -88,8 +93,6 @@ def check(
 
 
 def _report_sites(file: Path, configuration: Configuration, *, queries_servers: bool) -> None:
-    from agent.configuration import site_loss  # noqa: PLC0415 - only for a file that has sites
-
     servers = asyncio.run(_coordinator_servers(configuration)) if queries_servers and not coordinator_sites(configuration) else ()
     hosts = servers or site_loss.configured_servers(configuration)
     title = configuration.coordination.title
@@ -102,9 +105,6 @@ def _report_sites(file: Path, configuration: Configuration, *, queries_servers: 
 
 async def _coordinator_servers(configuration: Configuration) -> tuple[str, ...]:
     """Return the coordinator's servers, or an empty tuple if it is unreachable, which a precondition reports."""
-    from agent.coordination.cluster.coordinator import ClusterCoordinator  # noqa: PLC0415
-    from agent.node.wiring import open_coordinator  # noqa: PLC0415 - slow, and not always needed
-
     with contextlib.suppress(CoordinationError, ConfigurationError):
         coordinator = await open_coordinator(configuration, SystemClock())
         try:
@@ -125,9 +125,6 @@ async def precondition_messages(configuration: Configuration, node: str) -> tupl
 
     The tests run one at a time, because one may change the effective user.
     """
-    from agent.preconditions.catalogue import applicable  # noqa: PLC0415 - slow, and the other subcommands do not need it
-    from agent.preconditions.testing import run_once  # noqa: PLC0415 - the same
-
     warnings: dict[str, None] = {}
     errors: dict[str, None] = {}
     for definition, context in applicable(seen_from(configuration, node) if node else configuration, node, SystemClock()):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from enum import StrEnum
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 from urllib.parse import urlsplit
 
 import typer
@@ -13,9 +13,10 @@ import typer
 from agent.cli.defaults import DEFAULT_FILE
 from agent.cli.options import ConfigOption, NodeOption, echo, load_configuration, local_node
 from agent.toolkit.errors import UsageError
-
-if TYPE_CHECKING:
-    from agent.configuration.sections.coordination import Connection
+lazy from agent.configuration.sections.coordination import Connection
+lazy from agent.setup.atomic_files import has_text, write_atomically
+lazy from agent.setup.credentials import complete_credentials, install_server_files
+lazy from agent.setup.own_files import ignore_secrets
 
 SUMMARY = "Make certificates for Consul or etcd, or run their tools."
 DIRECTORY_HELP = "The directory with the secret files."
@@ -43,10 +44,6 @@ def credentials(
 
     Example: quorate coordinator credentials
     """
-    from agent.setup.atomic_files import has_text, write_atomically  # noqa: PLC0415 - not needed for --help
-    from agent.setup.credentials import complete_credentials  # noqa: PLC0415 - slow, and not needed for --help
-    from agent.setup.own_files import ignore_secrets  # noqa: PLC0415 - slow, and not needed for --help
-
     if not directory.is_dir():
         raise UsageError(f"--directory: {directory} is not a directory")
     texts = complete_credentials(directory, has_gossip=True, server_hosts=servers or ())
@@ -70,8 +67,6 @@ def certificate(
 
     Example: quorate coordinator certificate etcd
     """
-    from agent.setup.credentials import install_server_files  # noqa: PLC0415 - slow, and not needed for --help
-
     for path in install_server_files(server.value, directory):
         echo(f"wrote {path}")
 

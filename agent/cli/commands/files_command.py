@@ -13,6 +13,7 @@ from agent.cli.errors import Refused
 from agent.cli.options import echo, echo_stderr
 from agent.toolkit import shipped
 from agent.toolkit.errors import UsageError
+lazy from agent.setup.atomic_files import has_text, write_if_changed
 
 UNITS_PREFIX = "/opt/quorate"
 """The installation prefix that the systemd units refer to."""
@@ -52,12 +53,10 @@ def files(
 
 
 def _text(path: PurePosixPath) -> str:
-    return (shipped.directory() / path).read_text(encoding="utf-8")
+    return (shipped.directory() / path).read_text()
 
 
 def _write(texts: dict[Path, str], *, force: bool) -> None:
-    from agent.setup.atomic_files import has_text, write_if_changed  # noqa: PLC0415 - not needed for --help
-
     differing = [str(path) for path, text in texts.items() if os.path.lexists(path) and not has_text(path, text)]
     if differing and not force:
         raise Refused(f"nothing was written, because these files exist and differ: {', '.join(differing)}. To replace them, add --force")

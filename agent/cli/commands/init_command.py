@@ -8,7 +8,8 @@ import socket
 import sys
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
+lazy import asyncio
 
 import typer
 
@@ -20,12 +21,25 @@ from agent.configuration.engine_section import seen_from
 from agent.configuration.loader import parse
 from agent.toolkit.errors import ConfigurationError, UsageError
 from agent.toolkit.text import clean
-
-if TYPE_CHECKING:
-    from agent.setup.assembly import InitOptions, Server
-    from agent.setup.compose.project import Project
-    from agent.setup.detect_postgres import RunningPostgres
-    from agent.setup.draft import Draft
+lazy from agent.cli.init_compose import init_stack
+lazy from agent.node.ownership import foreign_groups
+lazy from agent.setup import assembly, coordinator_access, detect_postgres, first_postgres, postgres_roles
+lazy from agent.setup.assembly import InitOptions, Server
+lazy from agent.setup.atomic_files import set_owner, write_atomically, write_if_changed
+lazy from agent.setup.compose.project import Project, read_project
+lazy from agent.setup.consul_server import consul_configuration, consul_policy
+lazy from agent.setup.coordinator import CoordinatorOptions, node_addresses, server_addresses
+lazy from agent.setup.detect_postgres import RunningPostgres
+lazy from agent.setup.draft import Draft, as_list
+lazy from agent.setup.etcd_server import etcd_environment_file, etcd_policy
+lazy from agent.setup.from_backup import Request
+lazy from agent.setup.from_backup import create as create_postgres
+lazy from agent.setup.import_result import to_name
+lazy from agent.setup.own_files import ignore_secrets, require_replaceable
+lazy from agent.setup.redis_from_backup import create as create_redis
+lazy from agent.setup.render import render_configuration
+lazy from agent.setup.sources import describes_other_hosts, is_compose_file
+lazy from agent.toolkit.clock import SystemClock
 
 app = typer.Typer()
 
@@ -116,9 +130,6 @@ def init(
 
     Example: quorate init --member pg2=192.0.2.12 --member pg3=192.0.2.13 --vip 192.0.2.100/24 --apply
     """
-    from agent.setup import assembly  # noqa: PLC0415 - pydantic and a client library are not needed for --help
-    from agent.setup.coordinator import CoordinatorOptions  # noqa: PLC0415 - slow, and not always needed
-
     has_etcd_options = any((etcd, etcd_config, etcd_policy))
     kind = _selected_coordinator(context, coordinator, (consul_config, consul_policy), has_etcd_options=has_etcd_options)
     host_options = (node, address, data_dir, port, members, witnesses, consul_config, consul_policy, vip, replace_sentinel, client)
@@ -173,10 +184,6 @@ def create(
 
     Example: quorate create pg-main
     """
-    import asyncio  # noqa: PLC0415 - slow, and not needed for --help
-
-    from agent.setup import first_postgres  # noqa: PLC0415 - slow, and not always needed
-
     if not from_backup and (is_copy or any(option is not None for option in (to, repo, timeline, backup))):
         raise UsageError("--copy, --to, --repo, --timeline and --backup apply only with --from-backup")
     if from_backup and command:
@@ -187,27 +194,17 @@ def create(
     if not from_backup:
         echo(asyncio.run(first_postgres.create(seen_from(configuration, name), group, name, echo_stderr, command or ())))
         return
-    from agent.setup.from_backup import Request  # noqa: PLC0415 - slow, and not always needed
-
-    if configuration.groups[group].engine == "redis":
-        from agent.setup.redis_from_backup import create  # noqa: PLC0415 - slow, and not always needed
-    else:
-        from agent.setup.from_backup import create  # noqa: PLC0415 - slow, and not always needed
-
+    create = create_redis if configuration.groups[group].engine == "redis" else create_postgres
     request = Request(target_of(to, configuration.groups[group].engine), repo, timeline, backup, is_copy)
     for line in asyncio.run(create(seen_from(configuration, name), group, name, request, echo_stderr)).splitlines():
         echo(line)
 
 
 def _default_node() -> str:
-    from agent.setup.import_result import to_name  # noqa: PLC0415 - slow, and not always needed
-
     return to_name(os.environ.get("QUORATE_NODE") or socket.gethostname().partition(".")[0])
 
 
 def _read_project(sources: list[Path] | None, env_files: list[Path] | None, project_name: str | None) -> Project:
-    from agent.setup.compose.project import read_project  # noqa: PLC0415 - slow, and not always needed
-
     return read_project(sources or [], env_files or [], project_name or "")
 
 
@@ -226,18 +223,12 @@ def _selected_coordinator(
 def _init_stack(
     project: Project, output: Path | None, answers: Path | None, failover: str | None, coordinator: Coordinator | None, **flags: bool
 ) -> int:
-    from agent.cli.init_compose import init_stack  # noqa: PLC0415 - slow, and not always needed
-
     init_stack(project, output, answers, failover, coordinator=coordinator and coordinator.value, **flags)
     return 0
 
 
 def _init_hosts(options: InitOptions, output: Path, paths: CoordinatorFiles, *, yes: bool, apply: bool) -> int:
     """Write the configuration for agents on hosts, and return the exit code."""
-    from agent.setup import assembly, coordinator_access, detect_postgres  # noqa: PLC0415 - not needed for --help
-    from agent.setup.atomic_files import write_if_changed  # noqa: PLC0415 - not needed for --help
-    from agent.setup.own_files import require_replaceable  # noqa: PLC0415 - not needed for --help
-
     draft, server = assembly.discover(options)
     if not yes and sys.stdin.isatty():
         options = _prompt_for_options(draft, options)
@@ -266,11 +257,6 @@ def _init_hosts(options: InitOptions, output: Path, paths: CoordinatorFiles, *, 
 
 def _owns_its_groups(file: Path, node: str) -> bool:
     """Report each group that belongs to another installation in the file's coordinator, and return whether there is none."""
-    import asyncio  # noqa: PLC0415 - not needed for --help
-
-    from agent.node.ownership import foreign_groups  # noqa: PLC0415 - not needed for --help
-    from agent.toolkit.clock import SystemClock  # noqa: PLC0415 - not needed for --help
-
     configuration = load_configuration(file)
     refusals = asyncio.run(foreign_groups(configuration, node, SystemClock())) if node in configuration.nodes else {}
     for refusal in refusals.values():
@@ -280,8 +266,6 @@ def _owns_its_groups(file: Path, node: str) -> bool:
 
 def _is_for_stack(sources: list[Path], *, is_requested: bool, has_host_options: bool) -> bool:
     """Return whether to write a sidecar for a Compose project, instead of a configuration for agents on hosts."""
-    from agent.setup.sources import describes_other_hosts, is_compose_file  # noqa: PLC0415 - not needed for --help
-
     is_possible = bool(sources) and not has_host_options and all(map(is_compose_file, sources))
     if is_requested and not is_possible:
         raise UsageError(f"{STACK_OPTIONS} need --from with only Compose files, and no option that describes a host")
@@ -328,10 +312,6 @@ def _prompt_for_client(draft: Draft, options: InitOptions) -> InitOptions:
 
 
 def _coordinator_files(draft: Draft, paths: CoordinatorFiles, *, has_tls: bool) -> dict[Path, str]:
-    from agent.setup.consul_server import consul_configuration, consul_policy  # noqa: PLC0415 - not needed for --help
-    from agent.setup.coordinator import node_addresses, server_addresses  # noqa: PLC0415 - not needed for --help
-    from agent.setup.etcd_server import etcd_environment_file, etcd_policy  # noqa: PLC0415 - not needed for --help
-
     texts: dict[Path, str] = {}
     if paths.consul_policy is not None:
         texts[paths.consul_policy] = consul_policy(draft.keys)
@@ -364,10 +344,6 @@ def _agent_uid(draft: Draft, server: Server | None) -> int | None:
 
 def _write(draft: Draft, output: Path, owner_uid: int | None) -> bool:
     """Write the secrets, then the file that refers to them. Return whether the configuration is complete."""
-    from agent.setup.atomic_files import set_owner, write_atomically, write_if_changed  # noqa: PLC0415 - slow, and not always needed
-    from agent.setup.own_files import ignore_secrets  # noqa: PLC0415 - slow, and not always needed
-    from agent.setup.render import render_configuration  # noqa: PLC0415 - slow, and not always needed
-
     text = render_configuration(draft.keys)
     directory = output.absolute().parent
     created = [path for path in (directory, output) if not path.exists()]
@@ -394,9 +370,6 @@ def _write(draft: Draft, output: Path, owner_uid: int | None) -> bool:
 
 def _prepare_postgres(draft: Draft, directory: Path, server: RunningPostgres, *, apply: bool) -> None:
     """Create the roles and pg_hba.conf entries of this host's group, or without `apply` print them for the operator."""
-    from agent.setup import detect_postgres, postgres_roles  # noqa: PLC0415 - imports a client library
-    from agent.setup.draft import as_list  # noqa: PLC0415 - not needed for --help
-
     group = next(group for group in draft.groups().values() if group["engine"] == "postgres")
     section = group["postgres"]
     assert isinstance(section, dict)

@@ -57,6 +57,8 @@ from agent.reporting.status import GroupStatus
 from agent.toolkit.errors import UsageError
 from agent.toolkit.files import is_locked
 from agent.toolkit.system.machine import runs_in_container
+lazy from agent.engines.parts import parts_of
+lazy from agent.group.fences.kernel_lease import remove_stale_rules
 
 app = typer.Typer()
 
@@ -244,9 +246,6 @@ def leave(group: GroupArgument, *, options: ClientOptions) -> None:
 
     Example: quorate leave pg-main
     """
-    from agent.engines.parts import parts_of  # noqa: PLC0415 - slow, and not always needed
-    from agent.group.fences.kernel_lease import remove_stale_rules  # noqa: PLC0415 - slow, and not always needed
-
     configuration = options.configuration()
     require_known("group", group, configuration.groups)
     name = local_node(configuration, options.node)

@@ -6,6 +6,7 @@ import sys
 from http import HTTPStatus
 from pathlib import Path
 from typing import Annotated
+lazy import asyncio
 
 import typer
 
@@ -23,6 +24,7 @@ from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import UsageError
 from agent.toolkit.security.masking import mask
 from agent.toolkit.units import format_elapsed
+lazy from agent.remediation.intake import match_alerts_cooperatively
 
 app = typer.Typer(help="Manage automatic remediation of alerts.", no_args_is_help=True)
 
@@ -156,10 +158,6 @@ def try_message(
 
     Example: quorate remediation try alert.json
     """
-    import asyncio  # noqa: PLC0415 - only this command needs these
-
-    from agent.remediation.intake import match_alerts_cooperatively  # noqa: PLC0415 - slow, and not always needed
-
     configuration = load_configuration(config)
     message = _read_message(file)
     firing = [alert.labels for alert in message.alerts if alert.is_firing]

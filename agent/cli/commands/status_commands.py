@@ -20,6 +20,8 @@ from agent.reporting.explanation import Explanation
 from agent.reporting.findings import merged
 from agent.reporting.history_check import contradictions
 from agent.reporting.status import EXIT_CODES, StatusDocument, from_json, worst_of
+lazy from agent.cli.views.status_view import history as view
+lazy from agent.cli.views.status_view import render
 
 WATCH_INTERVAL_S = 1.0
 
@@ -78,8 +80,6 @@ def _show_status(client: ApiClient, group: str | None, output: Output, *, watch:
     if output is Output.JSON:
         echo_json(document if group is None else document.group(group), indent=None if watch else 2)
         return
-    from agent.cli.views.status_view import render  # noqa: PLC0415 - rich is slow; only for tables
-
     screen = console()
     histories = _histories_of_paused(client.only(document.node), document, group)
     if watch:
@@ -97,7 +97,7 @@ def _histories_of_paused(client: ApiClient, document: StatusDocument, selected_g
         return {}
     try:
         return {name: client.read(tuple[HistoryEntry, ...], f"/api/v1/history/{name}") for name in paused}
-    except (NoAgentReachable, Refused):
+    except NoAgentReachable, Refused:
         return {}
 
 
@@ -178,8 +178,6 @@ def history(
     if options.output is Output.JSON:
         echo_json({"history": entries, "contradictions": inconsistencies} if verify else {"history": entries})
     else:
-        from agent.cli.views.status_view import history as view  # noqa: PLC0415 - rich is slow; only for tables
-
         screen = console()
         screen.print(view(entries, screen.width))
         if verify and not inconsistencies:

@@ -8,14 +8,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from typing import TypeAlias
 
 from pydantic_core import ErrorDetails
 
 from agent.configuration.parsing.document import Tree
 from agent.configuration.parsing.error_messages import quoted_choices
 
-Coerced: TypeAlias = Tree | float
+type Coerced = Tree | float
 """A coerced value. It can be a float, which the parser itself leaves as text."""
 
 _DECIMAL = re.compile(r"-?[0-9]{1,15}\.[0-9]{1,15}", re.ASCII)

@@ -12,7 +12,6 @@ import contextlib
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
 import yaml
 from yaml.composer import Composer
@@ -23,7 +22,7 @@ from yaml.resolver import BaseResolver
 from yaml.scanner import Scanner
 from yaml.tokens import ScalarToken
 
-Tree: TypeAlias = dict[str, "Tree"] | list["Tree"] | str | int | bool | None
+type Tree = dict[str, "Tree"] | list["Tree"] | str | int | bool | None
 """The parsed content of a file."""
 Path = tuple[str | int, ...]
 """A position in the tree: the mapping keys and list indexes that lead to it from the root."""
@@ -223,7 +222,7 @@ def _compose(text: str) -> Node | None:
         line = 1 if mark is None else mark.line + 1
         hint = "; between { } and [ ] put `${…}` in quotes" if "${" in "".join(text.splitlines()[line - 1 : line]) else ""
         raise _lookalike_error(text, line) or UnreadableDocument(line, _syntax_message(error) + hint) from None
-    except (ValueError, OverflowError):  # an escape such as "\UFFFFFFFF" is not a valid character
+    except ValueError, OverflowError:  # an escape such as "\UFFFFFFFF" is not a valid character
         raise UnreadableDocument(1, "the file contains an escape sequence that is not a valid character") from None
     return node
 

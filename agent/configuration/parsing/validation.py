@@ -12,7 +12,6 @@ import copy
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Generic, TypeVar
 
 from pydantic import BaseModel, ValidationError
 from pydantic_core import ErrorDetails
@@ -21,13 +20,11 @@ from agent.configuration.parsing.coercion import Coerced, coerce, coerce_discrim
 from agent.configuration.parsing.document import Path, Problem, SourceLocation, Tree
 from agent.configuration.parsing.error_messages import closest_key, error_message, known_keys
 
-ModelT = TypeVar("ModelT", bound=BaseModel)
-
 MAX_ROUNDS = 50
 
 
 @dataclass(frozen=True, slots=True)
-class Validated(Generic[ModelT]):
+class Validated[ModelT: BaseModel]:
     """The result of validation: the model of the valid part (None if there is none), the errors, and the paths that were removed.
 
     `filled` lists the empty sections that were replaced by their defaults.
@@ -61,7 +58,7 @@ class Section:
         return known_keys(model, path[:-1]) + (self.extra_keys if len(path) == 1 else ())
 
 
-def validate(model: type[ModelT], values: Mapping[str, Tree], section: Section) -> Validated[ModelT]:
+def validate[ModelT: BaseModel](model: type[ModelT], values: Mapping[str, Tree], section: Section) -> Validated[ModelT]:
     """Validate `values`. Never raises."""
     tree = copy.deepcopy(dict(values))
     problems: tuple[Problem, ...] | None = None

@@ -33,6 +33,7 @@ from agent.configuration.sections.instances import INSTANCES, Instance, Postgres
 from agent.decision.group import Durability, FenceLayer
 from agent.toolkit.units import format_duration
 from checks.loading import is_plugin
+lazy from agent.configuration.references.site_references import site_problems
 
 MIN_TTL_S = 0.5
 MIN_FENCE_BUDGET_S = 0.1
@@ -77,8 +78,6 @@ def cross_validate(configuration: Configuration, document: Document, *, skip_plu
 
 def _site_problems(configuration: Configuration, document: Document) -> Iterator[Problem]:
     if has_sites(configuration):
-        from agent.configuration.references.site_references import site_problems  # noqa: PLC0415 - needed only if the file has sites
-
         yield from site_problems(configuration, document)
 
 

@@ -12,11 +12,10 @@ from agent.toolkit.hosts import is_host
 from agent.toolkit.option_types import AbsolutePath
 from agent.toolkit.security.tls_options import TlsOptions
 from checks.network import parse_host
+lazy from actions.workload.postgres import servers_of
 
 
 def _validate_dsn(dsn: str) -> str:
-    from actions.workload.postgres import servers_of  # noqa: PLC0415 - import psycopg only if the file has this key
-
     servers_of(dsn)
     return dsn
 

@@ -13,7 +13,6 @@ import contextlib
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
-from typing import TypeVar
 
 from agent.coordination.cluster.coordinator import DEFAULT_TIMEOUT_S, IDENTITY_KEY, Voter, stored_identity
 from agent.coordination.consul.access import Access, ConsulConfig
@@ -37,8 +36,6 @@ from agent.toolkit.clients.consul import ConsulClient
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.instant import remaining_s
-
-T = TypeVar("T")
 
 SETTINGS_TIMEOUT_S = 1.0
 MIN_READ_TIMEOUT_S = 1.0
@@ -129,7 +126,7 @@ class ConsulCoordinator:
     async def token_validity(self) -> tuple[float, float] | None:
         return await self._send_separately(token_validity())
 
-    async def _send_separately(self, request: Request[T]) -> T:
+    async def _send_separately[T](self, request: Request[T]) -> T:
         """Use a connection of its own, because a refusal would change the address that the lease uses."""
         client = ConsulClient(self._client.addresses.in_order, self._access.tls, self._access.token, self._clock)
         try:

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from datetime import datetime
 from http import HTTPStatus
-from typing import Any, TypeVar
+from typing import Any
 
 from agent.coordination.cluster.coordinator import Voter
 from agent.coordination.coordinator import Committed, Refused, Snapshot
@@ -19,10 +19,8 @@ from agent.toolkit.clients.consul_requests import CONSUL, Outcome, items_of, rea
 SESSION_TTL_S = 10
 """The shortest TTL that Consul accepts. A session ends between one and two TTLs after its last renewal."""
 
-T = TypeVar("T")
 
-
-def _parsed(request: Request[Any], convert: Callable[[Any], T]) -> Request[T]:
+def _parsed[T](request: Request[Any], convert: Callable[[Any], T]) -> Request[T]:
     return request.then(convert)
 
 
@@ -32,7 +30,7 @@ def _text(value: object) -> str:
     return value
 
 
-def _idempotent(request: Request[T]) -> Request[T]:
+def _idempotent[T](request: Request[T]) -> Request[T]:
     return replace(request, repeat=RetryPolicy.SAFE)
 
 

@@ -92,7 +92,7 @@ class Sessions:
         try:
             owner_name, machine, nonce, *process_fields = json.loads(session.name.removeprefix(NAME_PREFIX))
             owner = ProcessIdentity(*process_fields)
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             return False
         if not session.name.startswith(NAME_PREFIX) or owner_name != self._prefix + name or machine != self._machine or not machine:
             return False

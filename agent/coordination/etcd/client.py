@@ -12,7 +12,6 @@ import json
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TypeVar
 
 from aiohttp.http import HttpProcessingError
 
@@ -46,8 +45,6 @@ _HINTS = {
     "authentication handshake failed": "the server's certificate must also allow client authentication, for etcd's own gateway",
     "404 page not found": "set enable-grpc-gateway: true in etcd's configuration file, and use a client URL",
 }
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +82,7 @@ class EtcdClient(ClusterClient):
         file = self._config.password_file
         return (self._config.password or "") if file is None else current_secret(file)
 
-    async def send(self, request: Request[T], timeout_s: float) -> T:
+    async def send[T](self, request: Request[T], timeout_s: float) -> T:
         deadline = self._clock.now().after(timeout_s)
         token = self._token
         try:
@@ -163,7 +160,7 @@ class EtcdClient(ClusterClient):
         await super().close()
         await self._watches.close()
 
-    def _headers(self, request: Request[T]) -> dict[str, str]:
+    def _headers[T](self, request: Request[T]) -> dict[str, str]:
         if request.path == requests.LOGIN_PATH:
             return _REQUIRE_LEADER
         return {} if request.method == "GET" else self._token_headers()

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import contextlib
 from dataclasses import replace
-from typing import TypeVar
 
 from agent.coordination.cluster.coordinator import DEFAULT_TIMEOUT_S, IDENTITY_KEY, Voter, stored_identity
 from agent.coordination.coordinator import Committed, Refused, Snapshot
@@ -34,8 +33,6 @@ MAX_ATTEMPTS = 10
 """How often a transaction is evaluated again because its keys have changed without making it fail."""
 MAX_SESSIONS_PER_NAME = 8
 """Opening a session closes the older ones beyond this. Two agents that wrongly share a name then do not close each other's."""
-
-T = TypeVar("T")
 
 
 class EtcdCoordinator:
@@ -146,7 +143,7 @@ class EtcdCoordinator:
 
     # ------------------------------------------------------------------ the cluster
 
-    async def _inspect(self, request: Request[T]) -> T:
+    async def _inspect[T](self, request: Request[T]) -> T:
         """Send a request on separate connections, so that a slow or refused one does not change the address that the lease uses."""
         return await self._inspector.send(request, DEFAULT_TIMEOUT_S)
 

@@ -10,7 +10,7 @@ import base64
 import json
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import urlsplit
 
 from agent.toolkit.clients.cluster_request import Request, RetryPolicy
@@ -19,7 +19,6 @@ from agent.toolkit.clients.etcd_api import ServerMetrics, parse_metrics
 LOGIN_PATH = "/v3/auth/authenticate"
 WATCH_PATH = "/v3/watch"
 
-T = TypeVar("T")
 Part = Mapping[str, Any]
 """A comparison or a request within a transaction, in the gateway's format."""
 
@@ -45,7 +44,7 @@ def _encode(data: str | bytes) -> str:
     return base64.b64encode(data.encode() if isinstance(data, str) else data).decode("ascii")
 
 
-def _post(path: str, body: object, parse: Callable[[Any], T], repeat: RetryPolicy = RetryPolicy.SAFE) -> Request[T]:
+def _post[T](path: str, body: object, parse: Callable[[Any], T], repeat: RetryPolicy = RetryPolicy.SAFE) -> Request[T]:
     return Request("POST", path, json.dumps(body).encode(), repeat, lambda response: parse(json.loads(response.body)))
 
 

@@ -18,7 +18,6 @@ import time
 from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from agent.coordination.coordinator import Committed, Refused, Snapshot
 from agent.coordination.local.file import FileGuard, create_if_absent
@@ -38,8 +37,6 @@ POLL_INTERVAL_S = 0.02
 """The interval at which a waiting agent polls the store's version."""
 POLLS_PER_SWEEP = 25
 """The number of polls between checks for dead sessions and for a deleted file: twice a second while there are waiters."""
-
-T = TypeVar("T")
 
 
 class Watcher:
@@ -176,7 +173,6 @@ class LocalCoordinator:
                 if snapshot.index != index or left_s <= 0:
                     return snapshot
                 try:
-                    # Not wait_for, which on Python 3.11 loses a cancellation that coincides with the wakeup.
                     async with asyncio.timeout(left_s):
                         await wakeup.wait()
                 except TimeoutError:
@@ -193,7 +189,7 @@ class LocalCoordinator:
                 await worker.run(partial(_close, store), DEFAULT_TIMEOUT_S)
             worker.stop()
 
-    async def _run_write(self, change: Callable[[float, Callable[[], None]], T], timeout_s: float) -> T:
+    async def _run_write[T](self, change: Callable[[float, Callable[[], None]], T], timeout_s: float) -> T:
         deadline = self._clock.now().after(timeout_s)
 
         def work(ticket: Ticket) -> T:
@@ -201,7 +197,7 @@ class LocalCoordinator:
 
         return await self._run(self._writer, work, timeout_s)
 
-    async def _run(self, worker: Worker, work: Callable[[Ticket], T], timeout_s: float) -> T:
+    async def _run[T](self, worker: Worker, work: Callable[[Ticket], T], timeout_s: float) -> T:
         if self._closed:
             raise CoordinationRefused(f"{self._path} was closed by this process")
         try:

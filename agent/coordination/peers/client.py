@@ -12,7 +12,7 @@ import ssl
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 import aiohttp
 
@@ -25,8 +25,6 @@ from agent.toolkit.codec import CodecError, dumps, loads
 from agent.toolkit.errors import PeerError
 from agent.toolkit.security.tls import ReloadingTlsContext, Tls
 from agent.toolkit.waiting import cancel_and_wait
-
-T = TypeVar("T")
 
 MAX_REPLY_BYTES = 16 << 10
 MAX_ATTEMPTS = 5
@@ -108,7 +106,7 @@ class PeerClient:
         """Raise `PeerError` unless `node` would accept a failsafe request as authentic. The request is empty, and so binds no voter."""
         await self._send(node, f"/api/v1/peers/{group}/promise", b"{}", timeout_s)
 
-    async def exchange(self, node: str, path: str, request: object, reply_type: type[T], timeout_s: float) -> T:
+    async def exchange[T](self, node: str, path: str, request: object, reply_type: type[T], timeout_s: float) -> T:
         """Send a request to `node`, and return its reply. Raises `PeerError` if there is no authentic reply."""
         reply = await self._send(node, path, dumps(request), timeout_s)
         if reply.status != 200:

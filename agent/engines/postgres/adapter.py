@@ -56,6 +56,8 @@ from agent.toolkit.threads import in_thread
 from agent.toolkit.waiting import cancel_and_wait
 from agent.watchdog.deadline import TargetKind
 from checks.network import ProbeFailed
+lazy from actions.postgres.clone import Clone
+lazy from agent.engines.postgres.backups import stanza_of
 
 DISCONNECT = """
 SELECT pg_terminate_backend(pid) FROM pg_stat_activity
@@ -194,7 +196,7 @@ class PostgresAdapter:
                 for path, line in (await invalid_lines(session)).items():
                     return f"Postgres rejects line {line} of {path}"
                 return await unusable_certificate(self._instance, session)
-        except (ActionError, psycopg.Error):  # a restart may be the cure for a server that does not respond
+        except ActionError, psycopg.Error:  # a restart may be the cure for a server that does not respond
             return ""
 
     async def read_inventory(self) -> Inventory | None:
@@ -366,9 +368,6 @@ def postgres_service(configuration: Configuration, group: str, node: str) -> Pos
     policy = commit_policy(configuration, group, node)
     if section.backups is None or section.backups.clone != "backup":
         return PostgresAdapter(instance, upstreams, section.lease.fence_budget, wanted=wanted, policy=policy)
-    from actions.postgres.clone import Clone  # noqa: PLC0415 - only a group with backups needs it
-    from agent.engines.postgres.backups import stanza_of  # noqa: PLC0415 - only a group with backups needs it
-
     clone = partial(Clone, stanza_of(configuration, group, node))
     return PostgresAdapter(instance, upstreams, section.lease.fence_budget, clone, wanted, policy=policy)
 
@@ -448,5 +447,5 @@ class StorageMeter:
     async def _read_data_bytes(self) -> int:
         try:
             return int((await query_once(self._instance, rejoin.SIZE_QUERY))[0][0])
-        except (ActionError, psycopg.Error):
+        except ActionError, psycopg.Error:
             return await in_thread(rejoin.tables_bytes, self._instance.data_dir)

@@ -12,7 +12,6 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 
 import psycopg
-from psycopg import sql
 
 from actions.base import ActionTimeout
 from actions.postgres.instance import PostgresInstance
@@ -191,7 +190,7 @@ async def _examine(instance: PostgresInstance, name: str) -> Database:
                 return await with_deadline(connection, _read(connection), SESSION_TIMEOUT_S)
             finally:
                 await connection.close()
-    except (TimeoutError, ActionTimeout):
+    except TimeoutError, ActionTimeout:
         return Database(untested_reason=f"no response within {SESSION_TIMEOUT_S:g} s")
     except psycopg.Error as error:
         if isinstance(error, psycopg.errors.InvalidParameterValue) or _HOST_ERROR.search(str(error)):
@@ -204,7 +203,7 @@ async def _read(connection: Connection) -> Database:
     default_query = _DEFAULT_COLLATION_QUERY if connection.info.server_version >= _DATABASE_COLLATION_VERSION else _SAME_LOCALE_QUERY
     versions = [(_DEFAULT_COLLATION_OID, recorded, actual) for recorded, actual in await fetch(connection, default_query)]
     for oid, schema, name, recorded in await fetch(connection, _COLLATIONS_QUERY, (MAX_COLLATIONS,)):
-        query = sql.SQL("SELECT pg_collation_actual_version({}), 'a' < 'b' COLLATE {}").format(oid, sql.Identifier(schema, name))
+        query = t"SELECT pg_collation_actual_version({oid:l}), 'a' < 'b' COLLATE {schema:i}.{name:i}"
         ((actual, _),) = await fetch(connection, query)  # the comparison fails without the locale
         versions.append((oid, recorded, actual))
     mismatches = [

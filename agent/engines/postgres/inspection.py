@@ -155,7 +155,7 @@ class Inspection:
             if facts.in_recovery:
                 try:
                     self.uncopied_slots = None if upstream is None else await copy_slots(self._instance, session, upstream)
-                except (ActionError, OSError, psycopg.Error):
+                except ActionError, OSError, psycopg.Error:
                     self.uncopied_slots = None
                 return []
             self.uncopied_slots = ()

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection, Mapping
 from pathlib import Path
-from typing import TypeVar
 
 from pydantic import TypeAdapter
 
@@ -26,7 +25,6 @@ from checks.network import Progress
 from checks.postgres.client import connect
 from checks.postgres.facts import query_json
 
-T = TypeVar("T")
 TIMEOUT_S = 10.0
 _LOAD = """
 SELECT json_build_array(extract(epoch FROM pg_conf_load_time())::float8, current_setting('ssl')::bool,
@@ -48,7 +46,7 @@ _LOAD_TYPE = TypeAdapter(tuple[float, bool, dict[str, str], list[tuple[int, str]
 _VALUES_TYPE = TypeAdapter(dict[str, tuple[str | None, bool, str | None]])
 
 
-async def _read(instance: PostgresInstance, sql: str, result_type: TypeAdapter[T]) -> T:
+async def _read[T](instance: PostgresInstance, sql: str, result_type: TypeAdapter[T]) -> T:
     """Raises ProbeFailed and TimeoutError, as do the functions below."""
     async with asyncio.timeout(TIMEOUT_S), await connect(target_of(instance), Progress(RunLog())) as connection:
         return await query_json(connection, with_server_values(sql, connection.info.server_version), TIMEOUT_S, "Postgres", result_type)

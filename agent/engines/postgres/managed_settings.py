@@ -166,7 +166,7 @@ class ManagedSettings:
             for name, file in await query_once(self._instance, _OVERRIDDEN):
                 remedy = f"Run there: ALTER SYSTEM RESET {name}" if str(file).endswith(".auto.conf") else "Remove it there"
                 return f"ignores {name} in postgres.parameters, because {file} overrides it. {remedy}"
-        except (ActionError, psycopg.Error):
+        except ActionError, psycopg.Error:
             pass
         return ""
 
@@ -286,5 +286,5 @@ class ManagedSettings:
     async def _hba_file(self) -> str:
         try:
             return str((await query_once(self._instance, "SHOW hba_file"))[0][0])
-        except (ActionError, psycopg.Error):
+        except ActionError, psycopg.Error:
             return await read_setting(self._instance, "hba_file")

@@ -11,7 +11,6 @@ import asyncio
 from actions.instance_process import Process
 from actions.postgres.instance import PostgresInstance
 from agent.toolkit.clock import Clock
-from agent.toolkit.connections import abort
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.system.processes import stat_fields
 from agent.toolkit.waiting import cancel_and_wait
@@ -66,8 +65,8 @@ class NewConnections:
                     writer.write(POSTGRES_SSL_REQUEST)
                     await reader.read(1)
                 finally:
-                    abort(writer.transport)
-        except (FileNotFoundError, PermissionError, ConnectionRefusedError):
+                    writer.transport.abort()
+        except FileNotFoundError, PermissionError, ConnectionRefusedError:
             pass  # a fault of the socket file says nothing about clients on the network
         except OSError:  # it has timed out, or the queue of the socket is full
             return

@@ -18,7 +18,6 @@ from agent.configuration.secrets import read_login
 from agent.configuration.sections.instances import Login
 from agent.engines.instances import login_of
 from agent.toolkit.clients.postgres_sessions import OWN
-from agent.toolkit.connections import abort
 from agent.toolkit.resolver import addresses_of
 from agent.toolkit.threads import in_thread
 from checks.base import RunLog
@@ -132,5 +131,5 @@ async def declines_tls(target: Target) -> bool:
                 writer.write(POSTGRES_SSL_REQUEST)
                 return await reader.read(1) == b"N"
             finally:
-                abort(writer.transport)
+                writer.transport.abort()
     return False

@@ -58,7 +58,7 @@ async def read_files(
         return replace(files, restore_target=previous.restore_target)
     try:
         return replace(files, restore_target=await configured_target(instance))
-    except (ActionError, FileNotFoundError):  # the restore is still copying files, or the server cannot start anyway
+    except ActionError, FileNotFoundError:  # the restore is still copying files, or the server cannot start anyway
         return replace(files, restore_files=None)
 
 
@@ -106,7 +106,7 @@ def find_postmaster(data_dir: Path) -> Process | None:
         pid = int((data_dir / "postmaster.pid").read_bytes().partition(b"\n")[0])
     except PermissionError:
         raise
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return identify_process(pid) if has_working_directory(pid, data_dir) else None
 

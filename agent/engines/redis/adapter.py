@@ -410,6 +410,6 @@ async def _gone_reason(server: Server, name: str, timeout_s: float) -> str:
         role = parse_info(await execute_once(server, timeout_s, "INFO")).role
     except ProbeFailed as error:
         return error.failure.sentence if error.failure.reason in DOWN_REASONS else ""
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         return ""
     return "" if role is Role.MASTER else f"{name} is no longer the primary"

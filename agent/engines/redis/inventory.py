@@ -61,7 +61,7 @@ async def read_inventory(address: Address, peer_key_file: Path | None, cache: Di
                 reply = await session.execute("CONFIG", "GET", *COMPARED, MIN_REPLICAS)
             except RedisRefused:
                 return inventory
-    except (ActionError, TimeoutError):
+    except ActionError, TimeoutError:
         return None
     if not isinstance(reply, list):
         return inventory

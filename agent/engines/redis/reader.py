@@ -165,7 +165,7 @@ class RedisReader:
             facts = parse_info(await self.info(timeout_s))
         except ProbeFailed as error:
             return self._unresponsive_view(process, error)
-        except (ValueError, KeyError):
+        except ValueError, KeyError:
             return ServiceView(ServiceState.UNKNOWN, sentence="the server did not send a valid Redis response to INFO")
         info_s = observer_elapsed_s(asked_at, self._clock.now())
         await self._held.begin_poll(is_primary=facts.role is Role.MASTER)

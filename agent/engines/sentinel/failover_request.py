@@ -57,7 +57,7 @@ async def _request_from(settings: Sentinel, name: str) -> str:
             if not isinstance(reply, Refused):
                 is_sent = True
                 (reply,) = await session.pipeline(("SENTINEL", "FAILOVER", settings.master))
-    except (ProbeFailed, OSError):
+    except ProbeFailed, OSError:
         if is_sent:
             return ""
         raise

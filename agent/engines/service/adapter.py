@@ -245,7 +245,7 @@ class ServiceAdapter:
                         break
             if self._unfenceable_reason:
                 raise ActionError(self._unfenceable_reason)
-        except (TimeoutError, ActionError):
+        except TimeoutError, ActionError:
             await self._kill(self._section.stop_timeout)
             return None
         return FIXED_POSITION

@@ -228,7 +228,7 @@ def container_of(section: Section, link: Path, fence_budget_s: float) -> Service
 def cgroup_of_process(pid: int, container_id: str, proc: Path = Path("/proc")) -> Path | None:
     """Return the control group of a container's main process, or None if this host's process with that pid is not the container's."""
     try:
-        lines = (proc / str(pid) / "cgroup").read_text(encoding="utf-8").splitlines()
+        lines = (proc / str(pid) / "cgroup").read_text().splitlines()
     except OSError:
         return None
     path = next((line.removeprefix("0::/") for line in lines if line.startswith("0::/")), "")

@@ -138,7 +138,7 @@ def cgroup_of(unit: str, mounts: Path, facts: Mapping[str, str]) -> Path:
 
 def cgroup_root(mounts: Path) -> Path:
     """Return the mount point of cgroup v2, from this process's mountinfo."""
-    lines = (line.split(" - ") for line in mounts.read_text(encoding="utf-8").splitlines())
+    lines = (line.split(" - ") for line in mounts.read_text().splitlines())
     return next((Path(mount.split()[4]) for mount, filesystem in lines if filesystem.startswith("cgroup2 ")), Path("/sys/fs/cgroup"))
 
 

@@ -157,7 +157,7 @@ async def acquire_lease(context: ExecutorContext, command: TakeLease) -> str:
             (*close_order, *lease.takeover_transaction(record, _require_session(context), command.replaced_entry, command.votes)),
             attempt,
         )
-    except (CoordinationRefused, StorageError):
+    except CoordinationRefused, StorageError:
         runtime_state.undecided_takeover_index = None
         raise
     runtime_state.closed_order = command.order or runtime_state.closed_order

@@ -157,7 +157,7 @@ class StateDirectory:
             seen_timeline = _read_number(self._timeline_file(group))
         except FileNotFoundError:
             return GroupState(highest=high_water, lost=True)
-        except (OSError, CodecError):
+        except OSError, CodecError:
             self._report_reset(group, "is corrupt")
             return GroupState(highest=high_water, lost=True)
         state = replace(state, highest=max(state.highest, high_water), joined_epoch=joined_epoch, seen_timeline=seen_timeline)
@@ -245,13 +245,13 @@ class StateDirectory:
     def _read_high_water(self, group: str) -> HighWaterMark:
         try:
             return loads_strictly(HighWaterMark, self._high_water_file(group).read_bytes())
-        except (OSError, CodecError):
+        except OSError, CodecError:
             return HighWaterMark()
 
     def _with_acknowledged(self, group: str, records: tuple[LeaseRecord, ...]) -> tuple[LeaseRecord, ...]:
         try:
             by_nonce = loads(dict[str, Acknowledged], self._acknowledged_file(group).read_bytes())
-        except (OSError, CodecError):
+        except OSError, CodecError:
             return records
         return tuple(replace(record, acknowledged=by_nonce.get(record.nonce, record.acknowledged)) for record in records)
 
@@ -261,7 +261,7 @@ class StateDirectory:
             by_nonce = loads(dict[str, tuple[CompleteServer, ...]], self._servers_file(group).read_bytes())
         except FileNotFoundError:
             return records
-        except (OSError, CodecError):
+        except OSError, CodecError:
             by_nonce = {}
         return tuple(replace(r, complete_servers=None if r.sync_set is None else by_nonce.get(r.nonce, ())) for r in records)
 

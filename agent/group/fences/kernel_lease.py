@@ -16,7 +16,7 @@ import asyncio
 import contextlib
 from collections.abc import Callable
 from ipaddress import ip_address, ip_interface
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 import structlog
 
@@ -32,7 +32,6 @@ from agent.toolkit.threads import JobTimeout, Ticket, Worker
 
 log = structlog.get_logger()
 
-T = TypeVar("T")
 
 MAX_OVERRUN_MS = 50
 """A port that would close more than this after the deadline is closed at once. Time passed between reading the clock and arming."""
@@ -59,7 +58,7 @@ class PortControl(Protocol):
 class Runner(Protocol):
     """A dedicated worker thread (toolkit/threads.py)."""
 
-    async def run(self, work: Callable[[Ticket], T], timeout_s: float) -> T: ...
+    async def run[T](self, work: Callable[[Ticket], T], timeout_s: float) -> T: ...
     def stop(self) -> None: ...
 
 

@@ -17,7 +17,6 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 import structlog
 
@@ -48,8 +47,6 @@ NO_DEVICE = protocol.UseDevice("", 0)
 TOO_OLD_TO_SUSPEND = "the watchdog is of an earlier release; restart it"
 INHERITED_VARIABLES = ("PATH", "LD_LIBRARY_PATH", "LANG")
 """The only environment variables that a spawned watchdog inherits. It gets no secrets and no notification socket."""
-
-_ReplyT = TypeVar("_ReplyT", bound=Reply)
 
 
 class Rejected(WatchdogError):
@@ -313,7 +310,7 @@ class WatchdogClient:
 
     # ------------------------------------------------------------------ request and reply
 
-    async def _request(self, request: Request, reply_type: type[_ReplyT], timeout_s: float) -> _ReplyT:
+    async def _request[ReplyT: Reply](self, request: Request, reply_type: type[ReplyT], timeout_s: float) -> ReplyT:
         try:
             await asyncio.wait_for(self._request_lock.acquire(), timeout_s)
         except TimeoutError:
@@ -378,7 +375,7 @@ class WatchdogClient:
                 raise
             return await asyncio.wait_for(reply, timeout_s)
 
-    def _parse_reply(self, data: bytes, reply_type: type[_ReplyT]) -> _ReplyT:
+    def _parse_reply[ReplyT: Reply](self, data: bytes, reply_type: type[ReplyT]) -> ReplyT:
         try:
             reply = protocol.decode_reply(data)
         except protocol.Malformed as error:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+lazy from psycopg.conninfo import make_conninfo
+
 from actions.instance import Login
 from actions.workload.writer import Server
 from agent.configuration.engine_section import postgres_of, redis_of
@@ -14,6 +16,10 @@ from agent.configuration.sections.client import Client
 from agent.toolkit.clients.postgres_sessions import OWN, startup_options
 from agent.toolkit.security.secrets import current_secret
 from agent.toolkit.security.tls_options import TlsOptions
+lazy from actions.redis.instance import Address
+lazy from actions.workload.http import HttpServer
+lazy from actions.workload.postgres import servers_of
+lazy from actions.workload.redis import RedisServer
 
 
 def servers_for(configuration: Configuration, group: str) -> tuple[Server, ...]:
@@ -31,26 +37,15 @@ def servers_for(configuration: Configuration, group: str) -> tuple[Server, ...]:
 def _configured_servers(client: Client) -> tuple[Server, ...]:
     password = None if client.password_file is None else current_secret(client.password_file)
     if client.dsn is not None:
-        from actions.workload.postgres import servers_of  # noqa: PLC0415 - only for this engine
-
         return servers_of(client.dsn, password)
     if client.url is not None:
-        from actions.workload.http import HttpServer  # noqa: PLC0415 - only for this engine
-
         return (HttpServer(client.url, (client.tls or TlsOptions()).client_tls.context() if client.url.startswith("https:") else None),)
-    from actions.redis.instance import Address  # noqa: PLC0415 - only for this engine
-    from actions.workload.redis import RedisServer  # noqa: PLC0415 - only for this engine
-
     assert client.host is not None
     tls = None if client.tls is None else replace(client.tls.client_tls, server_name=client.tls.tls_server_name or client.host).context()
     return (RedisServer(Address(client.host, client.port or 6379, Login(client.user or "default", password), tls=tls)),)
 
 
 def _postgres_member(configuration: Configuration, group: str, name: str) -> Server:
-    from psycopg.conninfo import make_conninfo  # noqa: PLC0415 - only for this engine
-
-    from actions.workload.postgres import servers_of  # noqa: PLC0415 - only for this engine
-
     instance = postgres_of(configuration.groups[group], name)
     user, password = read_login(instance.monitor)
     conninfo = make_conninfo("", host=configuration.nodes[name].address, port=instance.port, user=user, dbname=instance.database)
@@ -59,9 +54,6 @@ def _postgres_member(configuration: Configuration, group: str, name: str) -> Ser
 
 
 def _redis_member(configuration: Configuration, group: str, name: str) -> Server:
-    from actions.redis.instance import Address  # noqa: PLC0415 - only for this engine
-    from actions.workload.redis import RedisServer  # noqa: PLC0415 - only for this engine
-
     instance = redis_of(configuration.groups[group], name)
     host = configuration.nodes[name].address
     tls = redis_context(instance)

@@ -36,6 +36,9 @@ from agent.toolkit.threads import in_thread
 from agent.toolkit.waiting import cancel_and_wait
 from agent.watchdog.deadline import Target
 from agent.watchdog.targets import can_kill, kill_target
+lazy from actions.postgres.session import PostgresSession
+lazy from actions.workload.postgres import create_table_for
+lazy from agent.engines.postgres.settings import instance_and_upstreams
 
 WRITE_INTERVAL_S = 0.02
 WARM_UP_S = 5.0
@@ -181,10 +184,6 @@ class FailoverDrill(JobKind[Parameters, Results]):
     async def create_table(self, context: Context) -> None:
         """Create the client's table. Without a `client`, the drill logs in as the monitoring role, which may not create tables."""
         await import_in_thread("actions.workload.postgres")
-        from actions.postgres.session import PostgresSession  # noqa: PLC0415 - only for this engine
-        from actions.workload.postgres import create_table_for  # noqa: PLC0415 - only for this engine
-        from agent.engines.postgres.settings import instance_and_upstreams  # noqa: PLC0415 - only for this engine
-
         instance, _ = await in_thread(instance_and_upstreams, self.host.configuration, self.subject, self.host.node)
         await context.ensure_owner()
         try:

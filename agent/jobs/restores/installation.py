@@ -10,7 +10,7 @@ import math
 from abc import abstractmethod
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 from pydantic import AfterValidator, Field
 
@@ -22,7 +22,7 @@ from agent.decision.lease import LeaseRecord
 from agent.decision.operator.order import Order, OrderKind, OrderRequest
 from agent.decision.operator.order_checks import reachable_nodes
 from agent.decision.view import IntentKind, ServiceState, View
-from agent.jobs.contract import JobContext, JobFailed, JobKind, JobRefused, P, Plan
+from agent.jobs.contract import JobContext, JobFailed, JobKind, JobRefused, Plan
 from agent.jobs.record import Placement, Step
 from agent.reporting.client_access import VERIFY_TIMEOUT_S
 from agent.reporting.group_status import has_primary
@@ -77,9 +77,6 @@ class RestoreResults:
     """Where each member keeps its replaced data, as NODE:PATH."""
 
 
-R = TypeVar("R", bound=RestoreResults)
-
-
 @contextlib.contextmanager
 def refuse_on_error(prefix: str = "") -> Iterator[None]:
     """Turn an ActionError into JobRefused. Use it around work that leaves the group unchanged."""
@@ -89,7 +86,7 @@ def refuse_on_error(prefix: str = "") -> Iterator[None]:
         raise JobRefused(f"nothing was changed: {prefix}{error}") from error
 
 
-class GroupRestore(JobKind[P, R]):
+class GroupRestore[P: InstallationParameters, R: RestoreResults](JobKind[P, R]):
     """A restore of a running group. An engine adds its own steps to stage the data on `results.node`, and the abstract methods."""
 
     @abstractmethod

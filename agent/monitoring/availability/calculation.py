@@ -67,7 +67,7 @@ def node_part(
             continue
         timeline.join_outages()
         checks.append(availability_of(subject, node, definitions[subject], timeline, query))
-        down = list(compress(range(len(timeline.starts_ms)), map(mul, timeline.unhealthy_ms, timeline.outages)))
+        down = list(compress(range(len(timeline.starts_ms)), map(mul, timeline.unhealthy_ms, timeline.outages, strict=True)))
         outage_count += len(down)
         for index in down[::-1][:limit]:
             if len(newest) == limit and timeline.starts_ms[index] < newest[0][0].start_ms:

@@ -258,7 +258,7 @@ class AvailabilityHistory:
         unsaved = dict(self._latencies)
         try:
             stored = {} if store is None else await self._thread.run(lambda _: store.latencies(check), READ_TIMEOUT_S)
-        except (StorageError, JobTimeout):
+        except StorageError, JobTimeout:
             stored = {}
         current = self.wall_ms() // HALF_HOUR_MS
         numbers = range(current - HALF_HOURS + 1, current + 1)

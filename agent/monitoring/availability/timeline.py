@@ -66,7 +66,7 @@ class Timeline(NamedTuple):
 
     def join_outages(self) -> None:
         """Apply `with_joined_outages`, which rarely has anything to do."""
-        if any(map(mul, self.outages, self.outages[1:])):
+        if any(map(mul, self.outages, self.outages[1:], strict=False)):
             self._replace_part(slice(None), with_joined_outages(self.spans()))
 
     def pack(self) -> bytes:

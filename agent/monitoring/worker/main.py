@@ -31,6 +31,7 @@ from agent.toolkit.system.memory import use_single_arena
 from agent.toolkit.waiting import wait_for_future
 from checks.base import Result, Status
 from checks.findings import Cause
+lazy from agent.configuration.loader import load
 
 TICK_S = 0.05
 """While a check runs, a timer measures how late the event loop is."""
@@ -65,8 +66,6 @@ def work(mode: str, descriptor: int, activity: Activity) -> NoReturn:
 
 def _validate(output: int) -> None:
     """Load a configuration file with its plugins, and write the list of its problems."""
-    from agent.configuration.loader import load  # noqa: PLC0415 - a running worker does not need it
-
     problems: tuple[str, ...] = ()
     try:
         load(*pickle.load(sys.stdin.buffer))  # noqa: S301 - from the agent
@@ -115,7 +114,7 @@ class _Worker:
             try:
                 (length,) = LENGTH.unpack(await reader.readexactly(LENGTH.size))
                 request: Run | Drop = pickle.loads(await reader.readexactly(length))  # noqa: S301 - from the agent
-            except (asyncio.IncompleteReadError, ConnectionError):
+            except asyncio.IncompleteReadError, ConnectionError:
                 break
             if isinstance(request, Drop):
                 self._drop(request.check_id)

@@ -13,6 +13,7 @@ from agent.configuration.routing import managed_dns_names, site_of_node
 from agent.decision.severity import Severity
 from agent.preconditions.definition import Context, Observation, Scope, failed, passed, precondition, unknown
 from agent.routing.endpoint_builder import UnavailableEndpoint, build_endpoints, local_leader
+lazy from actions.dns.zone import DnsName, NotReplaceable
 
 TIMEOUT_S = 8.0
 
@@ -54,8 +55,6 @@ def route53_health_check(context: Context) -> Iterator[Observation]:
 )
 async def dns_takeover(context: Context) -> AsyncIterator[Observation]:
     """The DNS records are as quorate maintains them. Otherwise the finding lists what the first update would change."""
-    from actions.dns.zone import DnsName  # noqa: PLC0415 - only doctor needs it, and only if DNS is configured
-
     previews = []
     for name in dict.fromkeys(name for name, _ in dns_entries(context)):
         group = context.configuration.groups[name]
@@ -75,8 +74,6 @@ def _members(context: Context, group: str) -> list[Leader]:
 
 
 async def _preview(endpoint: AnyEndpoint, members: list[Leader]) -> Observation:
-    from actions.dns.zone import DnsName, NotReplaceable  # noqa: PLC0415 - as above
-
     if not isinstance(endpoint, DnsName):
         return unknown(endpoint.name, f"{endpoint.name} could not be read, because this host lacks a Python package")
     try:

@@ -4,16 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from typing import TYPE_CHECKING
 
 from agent.decision.election.quorum import is_fresh
 from agent.decision.failsafe import promises_needed
 from agent.decision.severity import Severity
 from agent.preconditions.definition import Context, Observation, Scope, failed, passed, precondition, unknown
 from agent.toolkit.errors import PeerError
-
-if TYPE_CHECKING:
-    from agent.coordination.peers.client import PeerClient
+lazy from agent.coordination.peers.client import PeerClient
 
 TIMEOUT_S = 3.0
 

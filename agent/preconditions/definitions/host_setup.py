@@ -169,7 +169,7 @@ async def api_address(context: Context) -> AsyncIterator[Observation]:
     host, port = host_and_port(entry.listen_address)
     try:
         address, *_ = await asyncio.wait_for(RESOLVER.resolve(host), RESOLVE_TIMEOUT_S)
-    except (ProbeFailed, TimeoutError):
+    except ProbeFailed, TimeoutError:
         yield failed("", f"{key}: cannot resolve host name {host}", remedy="Use its IP address, or fix the name service")
         return
     if is_local_only(address) and not is_local_only(host):
@@ -233,5 +233,5 @@ def _current_user() -> str:
 def _owner(directory: Path) -> str | None:
     try:
         return directory.owner()
-    except (OSError, KeyError):
+    except OSError, KeyError:
         return None

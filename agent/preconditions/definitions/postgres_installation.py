@@ -14,6 +14,8 @@ from agent.engines.postgres.root_commands import with_owner
 from agent.preconditions.definition import Context, Observation, Scope, failed, precondition
 from agent.preconditions.local_postgres import local_postgres
 from agent.toolkit.threads import in_thread
+lazy from actions.postgres.pgbackrest_support import support_problem
+lazy from agent.engines.postgres.backups import stanza_of
 
 _error = partial(precondition, Scope.MEMBER, Severity.INFO, only_in_check=True, in_check=Severity.CRITICAL)
 
@@ -34,8 +36,5 @@ async def postgres_paths(context: Context) -> AsyncIterator[Observation]:
 @_error(consequence="no WAL would be archived", remedy="Install a newer pgBackRest", applies=lambda context: context.group.backups)
 async def pgbackrest_version(context: Context) -> AsyncIterator[Observation]:
     """The installed pgBackRest supports the member's version of Postgres."""
-    from actions.postgres.pgbackrest_support import support_problem  # noqa: PLC0415 - only a group with backups needs it
-    from agent.engines.postgres.backups import stanza_of  # noqa: PLC0415 - the same
-
     if problem := await support_problem(await in_thread(stanza_of, context.configuration, context.group_name, context.node)):
         yield failed("", problem)

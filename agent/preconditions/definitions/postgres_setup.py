@@ -105,7 +105,7 @@ async def valid_parameters(context: Context) -> AsyncIterator[Observation]:
     except SettingsRefused as error:
         for problem in error.problems:
             yield failed(dotted_path(problem.path), f"{dotted_path(problem.path[2:])}: {problem.sentence}")
-    except (ActionError, OSError):
+    except ActionError, OSError:
         return  # other tests report missing programs and permissions
 
 

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from actions.base import ActionError
 from agent.decision.severity import Severity
 from agent.preconditions.definition import Context, Observation, Scope, failed, precondition, unknown
+lazy from agent.engines.backup_sites import repository_sites
 
 
 @precondition(
@@ -22,8 +23,6 @@ from agent.preconditions.definition import Context, Observation, Scope, failed, 
 )
 def backup_location(context: Context) -> Iterator[Observation]:
     """A group with `sites` has a backup repository that is not on a node of the active site."""
-    from agent.engines.backup_sites import repository_sites  # noqa: PLC0415 - only a group with sites and backups needs it
-
     site = context.configuration.nodes[context.node].site
     try:
         sites = repository_sites(context.configuration, context.group_name, context.node)

@@ -46,7 +46,7 @@ class BuildContext:
 @cache
 def build_context(*, has_proxy: bool) -> BuildContext:
     """Return the build context. The same files always give the same archive."""
-    dockerfile = (shipped.directory() / "Dockerfile").read_text(encoding="utf-8")
+    dockerfile = (shipped.directory() / "Dockerfile").read_text()
     assert _COPY_INSTRUCTION in dockerfile
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as archive:

@@ -217,7 +217,7 @@ def _secrets(directory: Path, adoption: Adoption | None) -> dict[str, str]:
 def _group_files(adoption: Adoption) -> Mapping[str, str]:
     files = {"haproxy.cfg": haproxy_configuration(adoption)}
     if adoption.coordinator == "consul":  # etcd's settings are in the override file
-        consul = (shipped.directory() / "config/compose/consul.hcl").read_text(encoding="utf-8").partition("\n")[2]
+        consul = (shipped.directory() / "config/compose/consul.hcl").read_text().partition("\n")[2]
         access = consul_server.tls_settings() if adoption.has_tls else 'client_addr = "0.0.0.0"\n'
         files["consul.hcl"] = f"{MARKER}.\n" + consul.replace('"consul', '"quorate-consul') + access
     return files

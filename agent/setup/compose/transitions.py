@@ -28,7 +28,7 @@ def rehearse(project: Project, adoption: Adoption, files: StackFiles) -> None:
     with tempfile.TemporaryDirectory() as name:
         directory = Path(name)
         files.write_build_context(directory / "image")  # a stack that keeps its old files must also keep its build context
-        (directory / "rehearsal.yaml").write_text(files.rehearsal, encoding="utf-8")
+        (directory / "rehearsal.yaml").write_text(files.rehearsal)
         (directory / "context.yaml").write_text(json.dumps({"services": {SIDECAR: {"build": {"context": f"{name}/image"}}}}), "utf-8")
         options = (*project.files.original_options, "-f", f"{name}/rehearsal.yaml", "-f", f"{name}/context.yaml")
         try:

@@ -18,7 +18,7 @@ import ssl
 from abc import ABC, abstractmethod
 from functools import partial
 from types import SimpleNamespace
-from typing import ClassVar, TypeVar
+from typing import ClassVar
 
 import aiohttp
 from yarl import URL
@@ -43,8 +43,6 @@ PROBE_INTERVAL_S = 0.5
 TLS_RETRY_S = 2.0
 """How long a failed handshake stands. Repeating it for every request would take the CPU time that failsafe mode needs."""
 TRANSPORT_ERRORS = (aiohttp.ClientError, OSError, TimeoutError, ValueError)
-
-T = TypeVar("T")
 
 
 class NotExecuted(CoordinationError):
@@ -133,14 +131,14 @@ class ClusterClient(ABC):
         self._suspended[url] = error, self._clock.now().after(for_s)
 
     @abstractmethod
-    def _headers(self, request: Request[T]) -> dict[str, str]:
+    def _headers[T](self, request: Request[T]) -> dict[str, str]:
         """Return the credentials and any other headers that the server needs for this request."""
 
     @abstractmethod
     def _raise_for_error(self, url: str, response: Response) -> None:
         """Raise the error that the response represents, if any. Its type determines whether another address is tried."""
 
-    async def send(self, request: Request[T], timeout_s: float) -> T:
+    async def send[T](self, request: Request[T], timeout_s: float) -> T:
         """Send the request, and return the parsed response of the first address that answers within `timeout_s`."""
         session = self._reads if request.repeat is RetryPolicy.SAFE else self._writes
         return await self._send(session, request, timeout_s)
@@ -151,7 +149,7 @@ class ClusterClient(ABC):
         await self._reads.close()
         await self._writes.close()
 
-    async def _send(self, session: aiohttp.ClientSession, request: Request[T], timeout_s: float, max_addresses: int | None = None) -> T:
+    async def _send[T](self, session: aiohttp.ClientSession, request: Request[T], timeout_s: float, max_addresses: int | None = None) -> T:
         deadline = self._clock.now().after(timeout_s)
         max_attempts = max_addresses or len(self.addresses.in_order)
         tried = list[str]()
@@ -169,7 +167,7 @@ class ClusterClient(ABC):
                     raise (CoordinationRefused if was_denied else CoordinationError)(str(error)) from error
         raise CoordinationError(f"no address of {self.title} is configured")
 
-    async def _send_to(self, session: aiohttp.ClientSession, url: str, request: Request[T], deadline: Instant, attempts_left: int) -> T:
+    async def _send_to[T](self, session: aiohttp.ClientSession, url: str, request: Request[T], deadline: Instant, attempts_left: int) -> T:
         """Send the request to one address, with its share of the remaining time as the timeout.
 
         A request that must not be repeated gets all of the remaining time once it is connected.
@@ -234,7 +232,7 @@ class ClusterClient(ABC):
         finally:
             del self._probes[url]
 
-    async def _exchange(self, session: aiohttp.ClientSession, url: str, request: Request[T], attempt: _Attempt) -> Response:
+    async def _exchange[T](self, session: aiohttp.ClientSession, url: str, request: Request[T], attempt: _Attempt) -> Response:
         response = await fetch(
             session,
             request.method,

@@ -5,13 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from enum import Enum, auto
-from typing import Generic, TypeVar
 
 PARSE_ERRORS = (ValueError, KeyError, TypeError, IndexError, AttributeError)
 """The exceptions that `Request.parse` raises for a response that it does not understand."""
-
-T = TypeVar("T")
-U = TypeVar("U")
 
 
 class RetryPolicy(Enum):
@@ -33,7 +29,7 @@ class Response:
 
 
 @dataclass(frozen=True, slots=True)
-class Request(Generic[T]):
+class Request[T]:
     """One request. `parse` converts the response, and raises one of PARSE_ERRORS if it is invalid."""
 
     method: str
@@ -43,6 +39,6 @@ class Request(Generic[T]):
     repeat: RetryPolicy
     parse: Callable[[Response], T]
 
-    def then(self, convert: Callable[[T], U]) -> Request[U]:
+    def then[U](self, convert: Callable[[T], U]) -> Request[U]:
         """Return the same request with a converted result. `convert` may also raise one of PARSE_ERRORS."""
         return Request(self.method, self.path, self.body, self.repeat, lambda response: convert(self.parse(response)))

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import Callable
-from typing import TypeVar
 
 from agent.toolkit.clients.cluster import MAX_ERROR_LENGTH, AccessDenied, ClusterClient, NotExecuted, OutcomeUnknown
 from agent.toolkit.clients.cluster_request import Request, Response
@@ -23,8 +22,6 @@ _NOT_EXECUTED_MESSAGES = (
 _RATE_LIMIT_MESSAGE = "rate limit exceeded"
 _DENIED_STATUSES = frozenset({401, 403})
 _PARSED_ERROR_STATUSES = frozenset({404, 409})
-
-T = TypeVar("T")
 
 
 class Throttled(NotExecuted):
@@ -55,11 +52,11 @@ class ConsulClient(ClusterClient):
         self._accepts_filtered = accepts_filtered
         self._waits = self._connect(max_connections=0)
 
-    async def send_blocking(self, request: Request[T], timeout_s: float) -> T:
+    async def send_blocking[T](self, request: Request[T], timeout_s: float) -> T:
         """Send a blocking query, which Consul answers when something changes. It uses separate connections and only the first address."""
         return await self._send(self._waits, request, timeout_s, max_addresses=1)
 
-    async def send_once(self, request: Request[T], timeout_s: float) -> T:
+    async def send_once[T](self, request: Request[T], timeout_s: float) -> T:
         """Send a write to the first address only, even if that does not execute it."""
         return await self._send(self._writes, request, timeout_s, max_addresses=1)
 
@@ -67,7 +64,7 @@ class ConsulClient(ClusterClient):
         await super().close()
         await self._waits.close()
 
-    def _headers(self, request: Request[T]) -> dict[str, str]:
+    def _headers[T](self, request: Request[T]) -> dict[str, str]:
         headers = token_header(self._token())
         if request.method == "GET":
             headers["Accept-Encoding"] = "gzip"  # a group's heartbeats resemble one another

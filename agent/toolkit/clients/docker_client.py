@@ -17,8 +17,10 @@ from dataclasses import KW_ONLY, dataclass, replace
 from datetime import datetime
 from enum import StrEnum
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any
 from urllib.parse import SplitResult, urlsplit
+
+lazy from docker.errors import APIError, DockerException
 
 from agent.toolkit.background_import import import_in_thread
 from agent.toolkit.clients.relay import Relay, ReplyTooLarge
@@ -28,11 +30,7 @@ from agent.toolkit.errors import QuorateError
 from agent.toolkit.security.tls import Tls, TlsError
 from agent.toolkit.text import as_suffix, reason_of
 from agent.toolkit.threads import in_thread
-
-if TYPE_CHECKING:
-    from agent.toolkit.clients.docker_sdk import Client
-
-T = TypeVar("T")
+lazy from agent.toolkit.clients.docker_sdk import Client, find_engine
 
 SDK_MODULE = "agent.toolkit.clients.docker_sdk"
 RESPONSE_LIMIT_BYTES = 4 << 20
@@ -229,7 +227,7 @@ class DockerClient:
             if error.status != ignored_status:
                 raise self.explain(error) from None
 
-    async def _request(self, task: str, call: Callable[[Client], T], timeout_s: float | None = None) -> T:
+    async def _request[T](self, task: str, call: Callable[[Client], T], timeout_s: float | None = None) -> T:
         """Make a request with the Engine's API version. If the Engine has been replaced and rejects that version, detect it and retry."""
         await import_in_thread(SDK_MODULE)
         if self._version is not None:
@@ -250,7 +248,7 @@ class DockerClient:
                 raise
         return version if re.fullmatch(r"\d+\.\d+", version) else ""
 
-    async def _send(self, task: str, call: Callable[[Client], T], timeout_s: float | None = None) -> T:
+    async def _send[T](self, task: str, call: Callable[[Client], T], timeout_s: float | None = None) -> T:
         """Run `call`, which makes one request, in a thread. `task` completes the message "Docker failed to"."""
         timeout_s = timeout_s or self._timeout_s
         try:
@@ -272,8 +270,6 @@ class DockerClient:
             raise DockerError(f"Docker is unreachable: {reason_of(error)} ({self._host.rpartition('@')[2]})", connect_error=error) from None
 
     def _find_engine(self) -> SplitResult:
-        from agent.toolkit.clients.docker_sdk import find_engine  # noqa: PLC0415 - it has been imported in a thread
-
         scheme, _, rest = self._host.partition("://")
         try:
             if scheme in ("env", "context"):
@@ -297,7 +293,7 @@ class DockerClient:
         port = url.port or (80 if context is None else 443)
         return await connect_to(host, port, context)
 
-    async def _in_thread(self, work: Callable[[], T]) -> T:
+    async def _in_thread[T](self, work: Callable[[], T]) -> T:
         def run() -> T:
             if not self._threads.acquire(blocking=False):
                 raise DockerError(f"{MAX_THREADS} earlier requests to Docker have not ended")
@@ -309,11 +305,7 @@ class DockerClient:
         return await in_thread(run)
 
 
-def _call_sdk(task: str, call: Callable[[Client], T], url: SplitResult, relay: Relay, version: str) -> T:
-    from docker.errors import APIError, DockerException  # noqa: PLC0415 - it has been imported in a thread
-
-    from agent.toolkit.clients.docker_sdk import Client  # noqa: PLC0415 - the same
-
+def _call_sdk[T](task: str, call: Callable[[Client], T], url: SplitResult, relay: Relay, version: str) -> T:
     try:
         with Client(url, relay, version) as api:
             return call(api)

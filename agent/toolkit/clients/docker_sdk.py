@@ -65,7 +65,7 @@ def _require_success(response: Any, **_: object) -> None:
     if response.status_code not in SUCCESS_STATUSES:
         try:
             explanation = str(response.json()["message"])
-        except (ValueError, KeyError, TypeError):
+        except ValueError, KeyError, TypeError:
             explanation = response.content.decode("utf-8", "replace")
         raise docker.errors.APIError("", response, explanation)
 

@@ -64,7 +64,7 @@ def claim_of(token: str, *path: str) -> object:
         _, payload, _ = token.split(".")
         standard = payload.replace("-", "+").replace("_", "/")  # urlsafe_b64decode warns about the other alphabet from Python 3.15 on
         value = json.loads(base64.b64decode(standard + "=" * (-len(payload) % 4)))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     for key in path:
         value = value.get(key) if isinstance(value, dict) else None

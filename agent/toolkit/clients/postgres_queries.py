@@ -10,7 +10,7 @@ import contextlib
 import os
 import socket
 from collections.abc import Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 import psycopg
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
@@ -19,7 +19,6 @@ from agent.toolkit.clients.postgres_sessions import Settings, setup_sql
 from agent.toolkit.resolver import UnresolvedName, addresses_of
 from agent.toolkit.waiting import discard_error, wait_for_future
 
-T = TypeVar("T")
 _ABORT_GRACE_S = 1.0
 
 
@@ -55,7 +54,7 @@ async def set_up_session(connection: psycopg.AsyncConnection[Any], settings: Set
     return connection
 
 
-async def run_bounded(connection: psycopg.AsyncConnection[Any], operation: Coroutine[Any, Any, T], timeout_s: float | None = None) -> T:
+async def run_bounded[T](connection: psycopg.AsyncConnection[Any], operation: Coroutine[Any, Any, T], timeout_s: float | None = None) -> T:
     """Await `operation` on `connection`. Raises TimeoutError. After that or a cancellation, the connection is unusable."""
     task = asyncio.ensure_future(operation)
     task.add_done_callback(discard_error)

@@ -7,11 +7,10 @@ ends a backup or drops a temporary slot, and another search_path can put a user'
 from __future__ import annotations
 
 from collections.abc import Mapping
-from types import MappingProxyType
 
 Settings = Mapping[str, str]
 
-OWN: Settings = MappingProxyType(
+OWN: Settings = frozendict(
     {
         "default_transaction_isolation": "read committed",
         "search_path": "pg_catalog",
@@ -31,9 +30,9 @@ OWN: Settings = MappingProxyType(
     }
 )
 """For every role. A session that reads the server's status must still see default_transaction_read_only and synchronous_commit."""
-SUPERUSER: Settings = MappingProxyType({"role": "none", **OWN})
+SUPERUSER: Settings = frozendict({"role": "none", **OWN})
 """Another role may need the privileges of the one that it is switched to."""
-WRITING: Settings = MappingProxyType({**SUPERUSER, "default_transaction_read_only": "off"})
+WRITING: Settings = frozendict({**SUPERUSER, "default_transaction_read_only": "off"})
 READ_COMMITTED = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED"
 """All that a standby needs of a session that otherwise keeps its settings."""
 _FIRST_VERSIONS = {"idle_session_timeout": 140000, "transaction_timeout": 170000}

@@ -8,15 +8,16 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, Self
+from typing import Self
+
+lazy import redis.asyncio
+lazy from redis import InvalidResponse, RedisError, ResponseError
+lazy from redis.asyncio import UnixDomainSocketConnection
 
 from agent.toolkit.background_import import import_in_thread
 from agent.toolkit.clients.relay import Relay
 from agent.toolkit.connections import Streams
 from agent.toolkit.security.masking import mask
-
-if TYPE_CHECKING:
-    from redis.asyncio import UnixDomainSocketConnection
 
 REDIS_MODULE = "redis.asyncio"
 MAX_REPLY_BYTES = 8 << 20
@@ -85,8 +86,6 @@ class RedisClient:
 
     async def read_reply(self, verb: str = "") -> Reply:
         """Wait for the next reply, or for the next message after SUBSCRIBE."""
-        from redis import InvalidResponse, RedisError, ResponseError  # noqa: PLC0415 - see load_redis
-
         if self._is_out_of_step:
             raise self.explain(EOFError(), verb)
         self._is_out_of_step = True
@@ -99,7 +98,7 @@ class RedisClient:
                 raise self.explain(ErrorReply(mask(_reply_text(str(error), error.status_code))), verb) from None
             lost_by = None if isinstance(error, InvalidResponse) else self._relay.error
             raise self.explain(lost_by or InvalidReply(), verb) from None
-        except (ValueError, RecursionError):  # a line that is too long, a number that is not one, or endless nesting
+        except ValueError, RecursionError:  # a line that is too long, a number that is not one, or endless nesting
             raise self.explain(InvalidReply(), verb) from None
         self._is_out_of_step = False
         return reply
@@ -112,8 +111,6 @@ def _reply_text(message: str, code: str | None) -> str:
 
 async def _connect(path: str) -> UnixDomainSocketConnection:
     """Connect redis-py to the relay. With RESP2 and no driver name it sends no handshake, which a restricted user could not run."""
-    import redis.asyncio  # noqa: PLC0415 - see load_redis
-
     connection = redis.asyncio.UnixDomainSocketConnection(
         path=path,
         protocol=2,

@@ -15,7 +15,7 @@ from collections.abc import Callable
 from typing import Self
 
 from agent.toolkit.clock import SystemClock
-from agent.toolkit.connections import Streams, abort
+from agent.toolkit.connections import Streams
 
 CHUNK_BYTES = 64 << 10
 _PEER_CREDENTIALS = struct.Struct("3i")
@@ -62,7 +62,7 @@ class Relay:
         for task in self._tasks:
             task.cancel()
         for transport in self._transports:
-            abort(transport)
+            transport.abort()
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     def _accept(self, listener: socket.socket) -> None:

@@ -139,7 +139,7 @@ class ReloadingTlsContext(ssl.SSLContext):
 def _new_context(protocol: ssl._SSLMethod) -> ssl.SSLContext:
     """Return a context that verifies as curl and Go do: any certificate in a CA file is a trust anchor, and RFC 5280 is not strict.
 
-    `ssl.create_default_context` sets VERIFY_X509_STRICT from Python 3.13 on, which rejects a CA made by a plain `openssl req -x509`.
+    `ssl.create_default_context` sets VERIFY_X509_STRICT, which rejects a CA made by a plain `openssl req -x509`.
     """
     context = ssl.SSLContext(protocol)
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN

@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, ClassVar, Literal, Self
+from typing import Annotated, ClassVar, Literal, Self
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, field_validator, model_validator
 
 from agent.toolkit.hosts import is_host
 from agent.toolkit.option_types import AbsolutePath, require_absolute
-
-if TYPE_CHECKING:
-    from agent.toolkit.security.tls import Tls
+lazy from agent.toolkit.security.tls import Tls
 
 
 def _server_name(name: str) -> str:
@@ -50,8 +48,6 @@ class TlsOptions(BaseModel):
 
     @property
     def client_tls(self) -> Tls:
-        from agent.toolkit.security.tls import Tls  # noqa: PLC0415 - validating options does not need OpenSSL
-
         return Tls(self.ca, self.verify, self.cert, self.key, self.tls_server_name)
 
 

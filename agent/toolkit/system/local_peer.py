@@ -28,7 +28,7 @@ async def uid_of_peer(peer: Address, local: Address) -> int | None:
     try:
         async with asyncio.timeout(TIMEOUT_S):
             return await in_thread(find_uid, peer, local)
-    except (OSError, ValueError, TimeoutError):
+    except OSError, ValueError, TimeoutError:
         return None
 
 

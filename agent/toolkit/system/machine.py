@@ -10,7 +10,7 @@ def machine_id() -> str:
     """Return the ID of this operating system installation, or "" if it has none. A cloned machine has the same ID."""
     try:
         return Path("/etc/machine-id").read_text(encoding="ascii").strip()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ""
 
 

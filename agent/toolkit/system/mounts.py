@@ -22,7 +22,7 @@ def missing_mount(directory: Path, fstab: Path = FSTAB, mounts: Path = MOUNTS) -
 def file_server(directory: Path, mounts: Path = MOUNTS) -> str | None:
     """Return the host from which `directory` is mounted with NFS or SMB, or None if it is not, or that cannot be determined. Blocks."""
     try:
-        rows = [line.split() for line in mounts.read_text(encoding="utf-8", errors="surrogateescape").splitlines()]
+        rows = [line.split() for line in mounts.read_text(errors="surrogateescape").splitlines()]
     except OSError:
         return None
     sources = {_unescaped(row[1]): row[0] for row in rows if len(row) > 1}
@@ -33,7 +33,7 @@ def file_server(directory: Path, mounts: Path = MOUNTS) -> str | None:
 
 
 def _mount_points(table: Path) -> set[Path]:
-    rows = (line.split() for line in table.read_text(encoding="utf-8", errors="surrogateescape").splitlines())
+    rows = (line.split() for line in table.read_text(errors="surrogateescape").splitlines())
     return {_unescaped(row[1]) for row in rows if len(row) > 1 and not row[0].startswith("#") and row[1].startswith("/")}
 
 

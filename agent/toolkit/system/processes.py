@@ -57,7 +57,7 @@ def has_exited(process: ProcessIdentity, observer: ProcessIdentity) -> bool:
         fields = stat_fields(process.pid)
     except PermissionError:
         return False
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return True
     return int(fields[START_TIME_FIELD]) != process.started or fields[0] in {b"Z", b"X", b"x"}
 

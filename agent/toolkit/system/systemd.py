@@ -14,6 +14,6 @@ def unit_properties(unit: str, properties: tuple[str, ...]) -> Mapping[str, str]
     command = ("systemctl", "show", f"--property={','.join(properties)}", unit)
     try:
         result = subprocess.run(command, capture_output=True, text=True, timeout=SYSTEMCTL_TIMEOUT_S, check=True, start_new_session=True)
-    except (OSError, subprocess.SubprocessError):
+    except OSError, subprocess.SubprocessError:
         return {}
     return dict(line.split("=", 1) for line in result.stdout.splitlines() if "=" in line)

@@ -1,7 +1,5 @@
 """Tests that API load does not delay lease renewal: a real agent leads with a short lease while it is flooded with requests."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -133,7 +131,7 @@ async def leader(tmp_path: Path) -> AsyncIterator[Leader]:
         },
     }
     file = tmp_path / "quorate.yaml"
-    file.write_text(yaml.safe_dump(tree, sort_keys=False), encoding="utf-8")
+    file.write_text(yaml.safe_dump(tree, sort_keys=False))
     supervisor = Supervisor()
     python = [sys.executable, "-m", "agent"]
     supervisor.start(Program("watchdog", [*python, "watchdog", "--state-dir", str(state)], tmp_path / "watchdog.log"))
@@ -208,7 +206,7 @@ async def test_heavy_api_load_does_not_delay_lease_renewal(leader: Leader) -> No
                 assert successes["/metrics"] == REQUESTS
                 assert successes[ALERTS], "alerts are still accepted"
     assert len(response_sizes) >= MAX_PAGES, "the pages receive updates"
-    log = (leader.directory / "agent.log").read_text(encoding="utf-8")
+    log = (leader.directory / "agent.log").read_text()
     assert log.count("configuration.reloaded"), "no reload came through"
     assert leader.service_pids == before, "the service was fenced"
     assert renewals.longest_gap_s < TTL_S, f"{renewals.longest_gap_s:.2f} s without a renewal of a lease of {TTL_S:g} s"

@@ -1,7 +1,5 @@
 """Tests that a non-root agent keeps its capabilities when a reload restarts it, and that Postgres inherits none."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Tests that an agent starts without Consul, joins when it becomes available, and survives its outages."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os
@@ -21,7 +19,7 @@ from tests.polling import eventually_async
 pytestmark = pytest.mark.extended
 
 ROOT = Path(__file__).parents[3]
-POLICY = (ROOT / "config" / "consul" / "policy.hcl").read_text(encoding="utf-8")
+POLICY = (ROOT / "config" / "consul" / "policy.hcl").read_text()
 CONFIG = """\
 coordination: {{consul: {{url: {url}, token_file: {folder}/token}}}}
 state_dir: {folder}/state
@@ -78,8 +76,8 @@ async def test_agent_starts_without_consul_and_survives_its_outage(cluster: Cons
     with socket.socket() as unused:
         unused.bind(("127.0.0.1", 0))
         port = unused.getsockname()[1]
-    (tmp_path / "token").write_text("not-yet\n", encoding="utf-8")
-    (tmp_path / "quorate.yaml").write_text(CONFIG.format(url=json.dumps(cluster.urls), folder=tmp_path, port=port), encoding="utf-8")
+    (tmp_path / "token").write_text("not-yet\n")
+    (tmp_path / "quorate.yaml").write_text(CONFIG.format(url=json.dumps(cluster.urls), folder=tmp_path, port=port))
     api = f"127.0.0.1:{port}"
 
     async def coordination_is(up: bool) -> bool:
@@ -93,7 +91,7 @@ async def test_agent_starts_without_consul_and_survives_its_outage(cluster: Cons
             await asyncio.to_thread(cluster.wait_leader)
             await eventually_async(lambda: "ACL not found" in log.read_text(), 60, "Consul rejects the token")
             token = await asyncio.to_thread(cluster.create_token, POLICY)
-            (tmp_path / "token").write_text(token, encoding="utf-8")
+            (tmp_path / "token").write_text(token)
             await eventually_async(lambda: coordination_is(up=True), 60, "the agent loads the new token and joins")
             assert any("quorate-pg-main-edge1" in name for name in sessions(cluster))
             cluster.kill()

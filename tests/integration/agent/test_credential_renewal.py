@@ -1,7 +1,5 @@
 """Tests that a running agent picks up renewed certificates, CAs and passwords without a restart or reload."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil
@@ -54,13 +52,13 @@ async def test_renewed_certificates_and_passwords_take_effect_at_once(redis_bina
     (tmp_path / "renewed").mkdir()
     server = RedisServer(redis_binary, tls=True, password="first", settings=write_certificates(tmp_path))
     api = free_port()
-    (tmp_path / "quorate.yaml").write_text(CONFIG.format(folder=tmp_path, port=api, redis=server.port), encoding="utf-8")
-    (tmp_path / "password").write_text("first\n", encoding="utf-8")
+    (tmp_path / "quorate.yaml").write_text(CONFIG.format(folder=tmp_path, port=api, redis=server.port))
+    (tmp_path / "password").write_text("first\n")
     renew_api_certificate(tmp_path)
     log = tmp_path / "agent.log"
 
     def is_logged(text: str, times: int) -> bool:
-        return sum(text in line for line in log.read_text(encoding="utf-8").splitlines()) >= times
+        return sum(text in line for line in log.read_text().splitlines()) >= times
 
     with server, log.open("wb") as output:
         server.start()
@@ -73,7 +71,7 @@ async def test_renewed_certificates_and_passwords_take_effect_at_once(redis_bina
             renewed = write_certificates(tmp_path / "renewed")
             server.do("CONFIG", "SET", "requirepass", "second", *(text for pair in renewed.items() for text in pair))
             await eventually_async(lambda: is_logged("cache is unhealthy", 1), 60, "the check does not trust the new CA yet")
-            (tmp_path / "password").write_text("second\n", encoding="utf-8")
+            (tmp_path / "password").write_text("second\n")
             shutil.copy(tmp_path / "renewed" / "ca.pem", tmp_path / "ca.pem")
             await eventually_async(lambda: is_logged("cache is healthy", 2), 60, "the check is healthy again")
             renew_api_certificate(tmp_path)
@@ -83,4 +81,4 @@ async def test_renewed_certificates_and_passwords_take_effect_at_once(redis_bina
             if agent.returncode is None:
                 agent.kill()
             await agent.wait()
-    assert "Traceback" not in log.read_text(encoding="utf-8")
+    assert "Traceback" not in log.read_text()

@@ -1,7 +1,5 @@
 """Tests of two real agents with the same node name, as a cloned host or a copied configuration produces."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 from collections.abc import AsyncIterator
@@ -37,7 +35,7 @@ def start_agent(directory: Path, instance: str, api: str, supervisor: Supervisor
     }
     file = directory / f"{instance}.yaml"
     log = directory / f"{instance}.log"
-    file.write_text(yaml.safe_dump(tree), encoding="utf-8")
+    file.write_text(yaml.safe_dump(tree))
     supervisor.start(Program(instance, [sys.executable, "-m", "agent", "agent", "--config", str(file), "--node", "edge1"], log))
     return log
 
@@ -77,7 +75,7 @@ async def test_duplicate_node_name_is_reported_with_both_processes(tmp_path: Pat
     await eventually_async(is_duplicate_reported, 60, "the status reports both agents")
     async with aiohttp.ClientSession(trust_env=False) as session, session.get(f"http://{api}/api/v1/explain/main") as response:
         assert "edge1: two agents use this node name" in await response.text()
-    assert "name.taken_twice" in log.read_text(encoding="utf-8")
+    assert "name.taken_twice" in log.read_text()
 
 
 async def test_agent_without_state_does_not_take_a_name_that_is_in_use(tmp_path: Path, supervisor: Supervisor) -> None:
@@ -98,4 +96,4 @@ async def test_agent_without_state_does_not_take_a_name_that_is_in_use(tmp_path:
     await eventually_async(is_running)
     start_agent(tmp_path, "copy", other_api, supervisor)
     await eventually_async(is_refused)
-    assert "name.taken_twice" not in log.read_text(encoding="utf-8")
+    assert "name.taken_twice" not in log.read_text()

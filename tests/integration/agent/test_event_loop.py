@@ -1,7 +1,5 @@
 """The event loop that renews the leases makes no blocking call."""
 
-from __future__ import annotations
-
 import signal
 from contextlib import AsyncExitStack
 from pathlib import Path

@@ -1,7 +1,5 @@
 """An agent that only monitors imports no optional library, and can be given other work by a reload."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """A root agent that lacks the capabilities to fence a running Postgres says so, and claims nothing else."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

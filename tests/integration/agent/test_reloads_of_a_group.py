@@ -1,7 +1,5 @@
 """Reloads that would cost a group its primary or split it between two coordinators, with real agents and servers."""
 
-from __future__ import annotations
-
 import asyncio
 import sqlite3
 import time

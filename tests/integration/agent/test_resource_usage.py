@@ -3,8 +3,6 @@
 The agent's memory and CPU time depend on the machine, so tests/bench/resource_usage.py measures them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncIterator, Mapping
@@ -56,7 +54,7 @@ async def cluster(postgres_bin: Path) -> AsyncIterator[Cluster]:
 
 def add_consul_and_checks(cluster: Cluster, urls: tuple[str, ...], count: int) -> None:
     """Add Consul, more checks and a peer key to the configuration. Disable the kernel fence, which would change this host's firewall."""
-    tree = cast("Tree", yaml.safe_load(cluster.config_file.read_text(encoding="utf-8")))
+    tree = cast("Tree", yaml.safe_load(cluster.config_file.read_text()))
     key = cluster.directory / "secrets" / "peer"
     key.write_text("00112233445566778899aabbccddeeff", encoding="ascii")
     key.chmod(0o600)
@@ -67,7 +65,7 @@ def add_consul_and_checks(cluster: Cluster, urls: tuple[str, ...], count: int) -
         for check in templates:
             checks[f"{cast('list[str]', check['on'])[0]}-{number}"] = {**check, "every": f"{CHECK_INTERVAL_S}s"}
     cast("dict[str, Tree]", tree["groups"])[GROUP]["fence"] = ["seal", "watchdog"]
-    cluster.config_file.write_text(yaml.safe_dump(tree, sort_keys=False), encoding="utf-8")
+    cluster.config_file.write_text(yaml.safe_dump(tree, sort_keys=False))
 
 
 def proc_status(pid: int) -> Mapping[str, int]:

@@ -1,7 +1,5 @@
 """A restarted leader renews its lease before it loads the rest of the agent. The lab measures whether that is fast enough."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

@@ -1,7 +1,5 @@
 """Plants a marker in every secret key, runs real agents against servers that repeat it, and searches all that the agents write."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib
@@ -74,7 +72,7 @@ class Planter:
 
     def file(self, template: str = "@") -> str:
         path = self.directory / str(next(self._numbers))
-        path.write_text(template.replace("@", self.secret()) + "\n", encoding="utf-8")
+        path.write_text(template.replace("@", self.secret()) + "\n")
         path.chmod(0o600)
         return str(path)
 
@@ -259,13 +257,13 @@ async def fetch(address: str, path: str) -> str:
 async def make_redis_repeat_the_replication_password(group: RedisGroup) -> None:
     leader = await group.leader()
     hardened = max(name for name in NAMES if name != leader)
-    with group.config_file(hardened).open("a", encoding="utf-8") as configuration:
+    with group.config_file(hardened).open("a") as configuration:
         configuration.write('\nrename-command CONFIG ""\n')
     group.kill(hardened)
     await eventually_async(lambda: group.facts(hardened), 60, "the server has restarted")
     await group.ask(hardened, "REPLICAOF", "127.0.0.1", free_port())  # so that its agent configures the replication again
     log = group.folder / f"agent.{hardened}.log"
-    await eventually_async(lambda: "rejected CONFIG" in log.read_text(encoding="utf-8"), 60, "the agent reports the error")
+    await eventually_async(lambda: "rejected CONFIG" in log.read_text(), 60, "the agent reports the error")
 
 
 def install_plugin(directory: Path) -> None:
@@ -283,7 +281,7 @@ def test_every_secret_key_gets_a_marker(tmp_path: Path) -> None:
     del sections["checks"]["plugin"]
     RedisGroup(tmp_path / "redis-server", tmp_path, {}, keys, sections)
     trees = (coordinator_configuration(plant, url, 1, tmp_path, section) for section in coordinators(plant, url).values())
-    texts = ((tmp_path / "quorate.yaml").read_text(encoding="utf-8"), *map(yaml.safe_dump, trees))
+    texts = ((tmp_path / "quorate.yaml").read_text(), *map(yaml.safe_dump, trees))
     configurations = [parse(text, "file", {"SHOP_PASSWORD": "x"}) for text in texts]
     instances = [instance_of(group, node) for entry in configurations for group in entry.groups.values() for node in group.members]
     schema()  # imports every model
@@ -313,7 +311,7 @@ async def test_no_secret_reaches_an_output_or_a_stored_file(tmp_path: Path, monk
         agents = {folder / "quorate.yaml": group.api["r1"]}
         for name, section in coordinators(plant, url).items():
             tree = coordinator_configuration(plant, url, redis.port, folder / name, section)
-            (file := plant.directory / f"{name}.yaml").write_text(yaml.safe_dump(tree), encoding="utf-8")
+            (file := plant.directory / f"{name}.yaml").write_text(yaml.safe_dump(tree))
             command = [sys.executable, "-m", "agent", "agent", "--config", str(file), "--node", "a"]
             group.supervisor.start(Program(name, command, folder / f"{name}.log"))
             agents[file] = tree["nodes"]["a"]["api"]

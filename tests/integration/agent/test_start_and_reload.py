@@ -1,7 +1,5 @@
 """Tests that the manual's minimal configuration starts in an empty directory, and that `quorate config reload` reports its result."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

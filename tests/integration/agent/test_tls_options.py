@@ -3,8 +3,6 @@
 The servers have a private CA and a certificate for a different name, and they require client certificates.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -85,7 +83,7 @@ async def test_every_http_client_honours_the_tls_options(
         return web.Response(status=500)
 
     monkeypatch.setenv("CLOUDFLARE_API_TOKEN", "x")
-    (tmp_path / "headers").write_text("Authorization: Basic YTpi\n", encoding="utf-8")
+    (tmp_path / "headers").write_text("Authorization: Basic YTpi\n")
     runner = web.ServerRunner(web.Server(record))
     await runner.setup()
     context = server_context(tmp_path / "server.pem", tmp_path / "server.key", tmp_path / "ca.pem")

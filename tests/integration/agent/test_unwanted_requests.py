@@ -1,7 +1,5 @@
 """A request acts only while it is wanted. Every changing route is tried on real agents, so a new one fails until it is listed here."""
 
-from __future__ import annotations
-
 import os
 import signal
 import time

@@ -1,7 +1,5 @@
 """`quorate agent` that reads its backup repositories more often: `python -m tests.integration.agents.backup_agent agent ...`."""
 
-from __future__ import annotations
-
 import sys
 
 from agent.cli.main import run

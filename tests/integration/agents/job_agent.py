@@ -4,8 +4,6 @@ The job appends its effects to the file `effects` in $JOB_DIRECTORY. The agent k
 `die-POINT` there. $JOB_CLOCK is "ORIGIN RATE OFFSET": the wall clock runs RATE times as fast from ORIGIN on, and is OFFSET seconds ahead.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -98,7 +96,7 @@ def write_or_die(write):
 
 if __name__ == "__main__":
     sys.modules["job_agent"] = sys.modules[__name__]
-    kinds.KINDS.update({("trial", "postgres"): "job_agent:Trial", ("switchover-drill", "postgres"): "job_agent:Trial"})
+    kinds.KINDS.update({("trial", "postgres"): lambda: Trial, ("switchover-drill", "postgres"): lambda: Trial})
     execution.Execution._write_with_retry = write_or_die(execution.Execution._write_with_retry)
     if "JOB_CLOCK" in os.environ:
         origin_s, rate, offset_s = map(float, os.environ["JOB_CLOCK"].split())

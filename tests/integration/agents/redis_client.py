@@ -4,8 +4,6 @@ Usage: `python redis_client.py ADDRESS SENTINEL...`. It prints one line for each
 or `switched 12.300 192.0.2.12`.
 """
 
-from __future__ import annotations
-
 import re
 import socket
 import sys

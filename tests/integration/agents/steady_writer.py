@@ -5,8 +5,6 @@ duration and the outcome. With PAUSE, each statement first sleeps that long on t
 acknowledged late.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import time

@@ -1,7 +1,5 @@
 """Helper process of the VIP tests: reads one command per line on standard input, applies it to a VIP and prints one line."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from ipaddress import ip_interface

@@ -1,7 +1,5 @@
 """After a failover, a restore to `latest` from an older backup reaches the last row, or the gap is reported."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

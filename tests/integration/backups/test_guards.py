@@ -1,7 +1,5 @@
 """A guard that protects another group's backups must refuse if it could not look, and a group must say when it cannot be seen."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

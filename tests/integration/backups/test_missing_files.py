@@ -1,7 +1,5 @@
 """Backups whose files have been deleted from the repository, as by a bucket's lifecycle rule."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

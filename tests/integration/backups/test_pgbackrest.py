@@ -1,7 +1,5 @@
 """Tests of the pgBackRest wrapper with the real program."""
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import json

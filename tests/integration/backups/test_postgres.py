@@ -1,7 +1,5 @@
 """Backups with real agents, Postgres and pgBackRest. The longer cases are in test_postgres_faults.py."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Backups under faults and bad input, with real agents, Postgres, pgBackRest and S3."""
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import json

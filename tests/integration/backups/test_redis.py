@@ -1,7 +1,5 @@
 """Tests of backing up and restoring a Redis group through the CLI, with real agents, Redis and restic."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Slower tests of Redis backups, with real agents, Redis and restic."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import signal

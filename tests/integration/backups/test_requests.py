@@ -1,7 +1,5 @@
 """Counts the requests that the backup check sends to a real S3 server."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable
 from pathlib import Path
 

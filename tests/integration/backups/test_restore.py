@@ -1,7 +1,5 @@
 """Tests of `quorate restore`, `create --from-backup` and the restore drill, with real agents, Postgres and pgBackRest."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shlex

@@ -1,7 +1,5 @@
 """Tests of `quorate restore --dump` with real agents, Postgres and pgBackRest. The dump is loaded with the printed commands."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shlex

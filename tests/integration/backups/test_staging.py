@@ -1,7 +1,5 @@
 """Tests of staging, installing and cloning from a backup, with real pgBackRest and Postgres."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Tests that a staged copy has everything that existed at the target, after real accidents on a quiet and a busy database."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Tests of a second group on production's stanza: a rehearsal, a staging copy, and recovery after production is lost."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shutil

@@ -1,7 +1,5 @@
 """Tests of the cloudspace check with a real Kubernetes API server and scheduler: cluster state and authentication methods."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re
@@ -227,9 +225,7 @@ async def test_node_about_to_be_reclaimed_is_degraded(kubernetes: KubernetesServ
 async def test_exec_provider_supplies_the_provider_state(kubernetes: KubernetesServer) -> None:
     """If the command hangs, the state that the cluster itself reports is still available."""
     add_nodes(kubernetes, 2)
-    (kubernetes.directory / "said.json").write_text(
-        '{"phase": "Rebalancing", "pools": [{"name": "runners", "wanted": 3}]}', encoding="utf-8"
-    )
+    (kubernetes.directory / "said.json").write_text('{"phase": "Rebalancing", "pools": [{"name": "runners", "wanted": 3}]}')
     exec_provider = {"type": "exec", "pool_label": POOL, "command": ["cat", str(kubernetes.directory / "said.json")]}
     result = await probe(make_check(kubernetes, provider=exec_provider))
     assert status_and_message(result) == (
@@ -376,7 +372,7 @@ async def test_each_kubeconfig_authentication_method_works(kubernetes: Kubernete
     cert_pem, key = certificate(kubernetes, datetime.now(UTC) + timedelta(days=9))
     (kubernetes.directory / "me.pem").write_bytes(cert_pem)
     (kubernetes.directory / "me.key").write_bytes(key)
-    (kubernetes.directory / "me.token").write_text(f"{READER}\n", encoding="utf-8")
+    (kubernetes.directory / "me.token").write_text(f"{READER}\n")
     users: dict[str, dict[str, object]] = {
         "certificate inline": {"client-certificate-data": to_base64(cert_pem), "client-key-data": to_base64(key)},
         "certificate in files": {"client-certificate": "me.pem", "client-key": "me.key"},
@@ -394,12 +390,12 @@ async def test_each_kubeconfig_authentication_method_works(kubernetes: Kubernete
 def exec_user(kubernetes: KubernetesServer, status: dict[str, str]) -> dict[str, object]:
     """Return a kubeconfig user whose exec plugin prints the credentials and records each run."""
     credential = json.dumps({"kind": "ExecCredential", "apiVersion": "client.authentication.k8s.io/v1", "status": status})
-    (kubernetes.directory / "said.json").write_text(credential, encoding="utf-8")
+    (kubernetes.directory / "said.json").write_text(credential)
     script = kubernetes.directory / "login.py"
     lines = ["import os, pathlib", "here = pathlib.Path(__file__).parent", "assert 'ExecCredential' in os.environ['KUBERNETES_EXEC_INFO']"]
     lines += ["with (here / 'runs').open('a') as runs: runs.write('x')", "print((here / 'said.json').read_text())"]
-    script.write_text("\n".join(lines), encoding="utf-8")
-    (kubernetes.directory / "runs").write_text("", encoding="utf-8")
+    script.write_text("\n".join(lines))
+    (kubernetes.directory / "runs").write_text("")
     return {"exec": {"apiVersion": "client.authentication.k8s.io/v1", "command": sys.executable, "args": [str(script)]}}
 
 
@@ -462,7 +458,7 @@ async def test_url_with_a_client_certificate_authenticates_and_reports_expiry(ku
 
 async def test_service_account_is_used_inside_a_pod(kubernetes: KubernetesServer, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     add_nodes(kubernetes, 3)
-    (tmp_path / "token").write_text(READER, encoding="utf-8")
+    (tmp_path / "token").write_text(READER)
     (tmp_path / "ca.crt").write_bytes(kubernetes.ca_file.read_bytes())
     monkeypatch.setattr("agent.toolkit.clients.kubernetes.SERVICE_ACCOUNT", tmp_path)
     options = CloudspaceOptions.model_validate({"cloudspace": "alpha-east"})
@@ -479,7 +475,7 @@ async def test_service_account_is_used_inside_a_pod(kubernetes: KubernetesServer
 
 async def test_shipped_service_account_has_enough_permissions(kubernetes: KubernetesServer, tmp_path: Path) -> None:
     add_nodes(kubernetes, 3)
-    (tmp_path / "token").write_text(kubernetes.account_token(), encoding="utf-8")
+    (tmp_path / "token").write_text(kubernetes.account_token())
     for level in Level:
         assert (await probe(make_check(kubernetes, level, token=None, token_file=str(tmp_path / "token")))).status is Status.HEALTHY
 

@@ -1,7 +1,5 @@
 """Tests of the cloudspace check with a fake Spot provider and a real cluster: each distinct state, and provider failures."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -115,7 +113,7 @@ async def preemption_notice(env: Environment) -> None:
     notices = env.directory / "notices"
     notice = {"cloudspace": "alpha-east", "Server": "b2e1", "IP": "192.0.2.12", "Time": ago(1)}
     old = {**notice, "Server": "c3d2", "Time": ago(600)}
-    notices.write_text("\n".join([json.dumps(old), "nonsense", json.dumps(notice), ""]), encoding="utf-8")
+    notices.write_text("\n".join([json.dumps(old), "nonsense", json.dumps(notice), ""]))
     env.provider["notices_file"] = str(notices)
 
 

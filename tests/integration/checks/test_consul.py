@@ -1,7 +1,5 @@
 """Tests of the consul check with real servers: a single server, three with failures, ACLs and TLS."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
@@ -134,7 +132,7 @@ async def test_token_without_permission_is_unknown_rather_than_unhealthy(consul_
         without_token = await probe(url, Level.READINESS, peers=1)
         healthy = await probe(url, Level.DEEP, token=full_token)
         file = tmp_path / "token"
-        file.write_text(f"{full_token}\n", encoding="utf-8")
+        file.write_text(f"{full_token}\n")
         by_file = await probe(url, Level.DEEP, token_file=file)
         refused = [await probe(url, Level.DEEP, **options) for options in ({}, {"token": key_only}, {"token": "no-such-token"})]
     assert [result.status for result in (without_token, healthy, by_file)] == [Status.HEALTHY] * 3

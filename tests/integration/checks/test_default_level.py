@@ -1,7 +1,5 @@
 """A check without `level` tests readiness and its options on real servers, and only its liveness test can trigger an action."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of the docker check with a real Docker engine."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from pathlib import Path

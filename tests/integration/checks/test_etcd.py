@@ -1,7 +1,5 @@
 """The `etcd` check against real servers."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

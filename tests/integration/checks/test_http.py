@@ -1,7 +1,5 @@
 """The http check against a real server, TLS included."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import AsyncIterator
@@ -293,7 +291,7 @@ async def test_plain_http_server_at_an_https_url_is_unhealthy() -> None:
 async def test_unreadable_ca_file_is_unknown(tmp_path: Path, content: str | None) -> None:
     ca = tmp_path / "ca.pem"
     if content is not None:
-        ca.write_text(content, encoding="utf-8")
+        ca.write_text(content)
     result = await probe("https://127.0.0.1:1/", ca=ca)
     assert result.status is Status.UNKNOWN
     assert f"CA certificates from {ca}" in result.sentence

@@ -1,7 +1,5 @@
 """The conditions of the http check on the body, and its request body and secret headers, against a real server."""
 
-from __future__ import annotations
-
 import gzip
 import zlib
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Tests of the measurements that checks export, and the failures that they detect, with real servers."""
 
-from __future__ import annotations
-
 import json
 import socket
 import ssl

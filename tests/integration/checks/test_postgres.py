@@ -1,7 +1,5 @@
 """Tests of the postgres check and its measurements with real servers of the installed versions."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -141,7 +139,7 @@ async def test_reading_the_server_state_takes_one_round_trip(pair: tuple[Postgre
             connection.pgconn.trace(file.fileno())
             await read_facts(connection, TIMEOUT_S)
             connection.pgconn.untrace()
-    sent = [line.split("\t")[3] for line in trace.read_text(encoding="utf-8").splitlines() if line.split("\t")[1:2] == ["F"]]
+    sent = [line.split("\t")[3] for line in trace.read_text().splitlines() if line.split("\t")[1:2] == ["F"]]
     assert sent == ["Query"]
 
 
@@ -481,9 +479,9 @@ async def test_failed_login_is_reported_without_triggering_an_action(
 async def test_a_password_file_is_read_at_each_run(pair: tuple[PostgresServer, PostgresServer], tmp_path: Path) -> None:
     file = tmp_path / "password"
     missing = await probe(pair[0], password=None, password_file=file)
-    file.write_text("\n", encoding="utf-8")
+    file.write_text("\n")
     empty = await probe(pair[0], password=None, password_file=file)
-    file.write_text(PASSWORDS["quorate"] + "\n", encoding="utf-8")
+    file.write_text(PASSWORDS["quorate"] + "\n")
     valid = await probe(pair[0], password=None, password_file=file)
     assert [result.status for result in (missing, empty, valid)] == [Status.UNKNOWN, Status.UNKNOWN, Status.HEALTHY]
     assert missing.sentence == f"password_file: cannot read {file}: No such file or directory"
@@ -529,12 +527,12 @@ def test_closing_a_killed_test_server_removes_shared_memory_and_files(postgres_b
     try:
         copy_new_cluster(server)
         server.start()
-        segment = (server.data_dir / "postmaster.pid").read_text(encoding="utf-8").splitlines()[6].split()[1]
+        segment = (server.data_dir / "postmaster.pid").read_text().splitlines()[6].split()[1]
         server.kill()
-        assert any(line.split()[1] == segment for line in Path("/proc/sysvipc/shm").read_text(encoding="utf-8").splitlines())
+        assert any(line.split()[1] == segment for line in Path("/proc/sysvipc/shm").read_text().splitlines())
     finally:
         server.close()
-    assert not any(line.split()[1] == segment for line in Path("/proc/sysvipc/shm").read_text(encoding="utf-8").splitlines())
+    assert not any(line.split()[1] == segment for line in Path("/proc/sysvipc/shm").read_text().splitlines())
     assert not server.directory.exists()
 
 

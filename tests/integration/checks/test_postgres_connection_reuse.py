@@ -1,7 +1,5 @@
 """Tests that postgres checks reuse connections between runs and still detect failures."""
 
-from __future__ import annotations
-
 import contextlib
 import signal
 from pathlib import Path
@@ -127,10 +125,10 @@ async def test_liveness_detects_exhausted_connections_despite_its_idle_session(p
 
 async def test_changed_password_forces_a_new_login(postgres: PostgresServer, tmp_path: Path) -> None:
     file = tmp_path / "password"
-    file.write_text(PASSWORDS["quorate"], encoding="utf-8")
+    file.write_text(PASSWORDS["quorate"])
     check = make_check(postgres, password=None, password_file=file)
     assert (await run(check)).status is Status.HEALTHY
-    file.write_text("wrong", encoding="utf-8")
+    file.write_text("wrong")
     assert (await run(check)).status is Status.UNKNOWN
     eventually(lambda: session_pids(postgres) == [])
     await check.close()

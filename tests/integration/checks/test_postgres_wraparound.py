@@ -1,7 +1,5 @@
 """The deep postgres check, with the monitor role, on servers that hold old transaction IDs or are running out of multixact IDs."""
 
-from __future__ import annotations
-
 import psycopg
 import pytest
 

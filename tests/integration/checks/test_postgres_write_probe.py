@@ -1,7 +1,5 @@
 """Tests that the write probe needs no login each time, and still detects at once what a new client would experience."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -1,7 +1,5 @@
 """Tests of the redis check with real servers: master and replica, passwords, TLS, and their failures."""
 
-from __future__ import annotations
-
 import socket
 import time
 from collections.abc import Iterator
@@ -278,7 +276,7 @@ async def test_a_password_file_is_read_at_each_run(pair: tuple[RedisServer, Redi
     file = tmp_path / "password"
     check = RedisCheck(Level.LIVENESS, RedisOptions(host="127.0.0.1", port=pair[0].port, password_file=file))
     missing = await check.probe(TIMEOUT_S, RunLog())
-    file.write_text(f"{PASSWORD}\n", encoding="utf-8")
+    file.write_text(f"{PASSWORD}\n")
     valid = await check.probe(TIMEOUT_S, RunLog())
     assert (missing.status, missing.sentence) == (Status.UNKNOWN, f"password_file: cannot read {file}: No such file or directory")
     assert valid.status is Status.HEALTHY

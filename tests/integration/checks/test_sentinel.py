@@ -1,7 +1,5 @@
 """Tests of the sentinel check with real Sentinels: each level, passwords and failures."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of the systemd check with a real systemd."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Iterator

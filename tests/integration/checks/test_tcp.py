@@ -1,7 +1,5 @@
 """Tests of the tcp check with real sockets."""
 
-from __future__ import annotations
-
 import pytest
 
 from checks.base import Level, RunLog, Status

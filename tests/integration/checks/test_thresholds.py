@@ -1,7 +1,5 @@
 """The user's own query in the postgres check, and the queue length and cluster state in the redis check, with real servers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

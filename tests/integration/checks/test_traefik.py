@@ -1,7 +1,5 @@
 """Tests of the traefik check with a real Traefik: working, refusing and unchecked backends, with and without TLS."""
 
-from __future__ import annotations
-
 import base64
 import json
 import socket

@@ -1,7 +1,5 @@
 """Tests of checks in real worker processes, with a plugin that blocks, spins, exhausts memory or crashes."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

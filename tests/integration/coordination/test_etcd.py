@@ -1,7 +1,5 @@
 """What can go wrong between an agent and real etcd servers. tests/contract has the contract, and test_etcd_group.py whole groups."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import ssl
@@ -284,7 +282,7 @@ async def test_server_that_has_become_a_cluster_of_its_own_is_named_and_avoided(
 async def test_client_logs_in_whenever_etcd_asks_for_it(connect: Connect, version: str, tmp_path: Path, monkeypatch) -> None:
     monkeypatch.setattr(etcd_client, "LOGIN_RETRY_S", 0.0)
     password = tmp_path / "password"
-    password.write_text("first sécret\n", encoding="utf-8")
+    password.write_text("first sécret\n")
     with etcd_cluster(version, servers=1) as etcd:
         coordinator = connect(*etcd.urls, user="quorate", password_file=password)
         await put(coordinator, KEY)
@@ -299,7 +297,7 @@ async def test_client_logs_in_whenever_etcd_asks_for_it(connect: Connect, versio
         etcd.etcdctl("user", "passwd", "quorate", "--interactive=false", stdin="second\n")
         with pytest.raises(CoordinationRefused, match="denies access to user quorate: authentication failed"):
             await put(coordinator, KEY)
-        password.write_text("second\n", encoding="utf-8")
+        password.write_text("second\n")
         await succeeds(lambda: coordinator.read(KEY, TIMEOUT_S))
         await put(coordinator, KEY)
 

@@ -1,7 +1,5 @@
 """Real agents and Postgres servers on etcd: a full database, a restore, a lost server, and the move from another coordinator."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os
@@ -25,7 +23,7 @@ from tests.servers.etcd import EtcdCluster, etcd_cluster
 from tests.servers.group import ClusterOptions, TestGroup, running_group
 
 pytestmark = [pytest.mark.extended, pytest.mark.timeout(600)]
-MANUAL = (Path(__file__).parents[3] / "docs" / "etcd.md").read_text(encoding="utf-8")
+MANUAL = (Path(__file__).parents[3] / "docs" / "etcd.md").read_text()
 
 
 def options(postgres_bin: Path, kind: str, urls: tuple[str, ...]) -> ClusterOptions:

@@ -4,8 +4,6 @@ The local coordinator cannot be partitioned from a single node, so the tests cut
 are fakes. The lab covers real Consul, real Postgres and network partitions.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager

@@ -1,7 +1,5 @@
 """Tests of `failover`, `recover` and `reinit` with the real CLI, using the commands that `status` recommends."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import signal

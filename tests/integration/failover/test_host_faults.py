@@ -1,7 +1,5 @@
 """Tests of faults on one host with real servers: there is never a split brain, and the group recovers by itself."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -3,8 +3,6 @@
 A real Postgres, agent and watchdog run in one network namespace. The clients and a peer have their own namespaces.
 """
 
-from __future__ import annotations
-
 import contextlib
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Tests of operator commands on a running group with the real CLI: switchover, pause, resume, and signals to the daemons."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import signal

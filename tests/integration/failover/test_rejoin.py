@@ -1,7 +1,5 @@
 """Tests of a former primary whose new leader is replaced while it rejoins, with real servers."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

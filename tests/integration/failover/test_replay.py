@@ -1,7 +1,5 @@
 """Tests that `quorate replay` reproduces the decisions that real agents recorded during a Postgres failover."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Tests of the service engine with a container in a real Docker Engine: what it learns from the kernel and what needs Docker."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """Tests of units that a real systemd would start without a lease."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests of a real watchdog that suspends a real Postgres or Redis: what the clients see, and what ends the suspension."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """Tests of the watchdog with a real Postgres: what it kills, how fast, and what it leaves alone."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ctypes

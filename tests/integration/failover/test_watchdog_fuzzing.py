@@ -1,7 +1,5 @@
 """Fuzz test of the real watchdog. The agent and the watchdog share only messages, so corrupt messages simulate corrupt memory."""
 
-from __future__ import annotations
-
 import json
 import random
 import signal

@@ -1,7 +1,5 @@
 """A control test for the safety tests: without fences, a fault causes a split brain, and the sampler detects it."""
 
-from __future__ import annotations
-
 import signal
 from pathlib import Path
 

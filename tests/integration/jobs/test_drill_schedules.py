@@ -1,7 +1,5 @@
 """Tests of scheduled drills for two groups that share three real agents."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 
@@ -53,7 +51,7 @@ async def test_drills_of_two_groups_due_at_the_same_time_run_sequentially(tmp_pa
             "nodes": {name: {"api": address} for name, address in api.items()},
             "groups": {"one": group, "two": group},
         }
-        file.write_text(yaml.safe_dump(tree), encoding="utf-8")
+        file.write_text(yaml.safe_dump(tree))
         try:
             for name in api:
                 command = [sys.executable, "-m", "agent", "agent", "--config", str(file), "--node", name]

@@ -1,7 +1,5 @@
 """Tests of `quorate drill` with real agents, real Postgres and default settings. The lab covers other engines and routing."""
 
-from __future__ import annotations
-
 import json
 import signal
 from pathlib import Path

@@ -3,8 +3,6 @@
 No backups or drills are configured, so only the job's marker wakes the agents.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Changes settings and the Postgres binary as docs/operations.md describes, with real agents, and pgbench behind PgBouncer."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shutil
@@ -37,9 +35,9 @@ class Operator:
 
     def edit(self, **keys: object) -> None:
         file = self.group.cluster.config_file
-        tree = yaml.safe_load(file.read_text(encoding="utf-8"))
+        tree = yaml.safe_load(file.read_text())
         tree["groups"]["main"]["postgres"] |= keys
-        file.write_text(yaml.safe_dump(tree, sort_keys=False), encoding="utf-8")
+        file.write_text(yaml.safe_dump(tree, sort_keys=False))
 
     async def reload_all(self) -> None:
         for node in MEMBERS:
@@ -177,7 +175,7 @@ async def test_bad_settings_change_nothing_or_stop_the_job_and_the_primary_keeps
         ({"work_mem": "6MB"}, ["local all postgres peer map=missing"], " postgres:"),  # either change may have caused the lockout
     ):
         operator.edit(parameters=parameters, pg_hba=rules)
-        lines = group.cluster.config_file.read_text(encoding="utf-8").splitlines()
+        lines = group.cluster.config_file.read_text().splitlines()
         line = next(number for number, text in enumerate(lines, 1) if culprit in text)
         code, output = await quorate(group, "config", "reload", "--node", group.leader)
         assert (code, f"quorate.yaml:{line}: " in output) == (78, True), output
@@ -305,4 +303,4 @@ async def test_redis_restart_stops_before_it_discards_users_or_settings(tmp_path
 
 
 def has_upstream(config_file: Path, port: int) -> bool:
-    return f"replicaof 127.0.0.1 {port}" in config_file.read_text(encoding="utf-8")
+    return f"replicaof 127.0.0.1 {port}" in config_file.read_text()

@@ -1,7 +1,5 @@
 """Tests that rollouts and the status reflect what clients get from real proxies, even when the sides' checks pass."""
 
-from __future__ import annotations
-
 import contextlib
 
 import aiohttp

@@ -1,7 +1,5 @@
 """Tests that a side gets and keeps traffic only while a rollout can observe it."""
 
-from __future__ import annotations
-
 import json
 import time
 

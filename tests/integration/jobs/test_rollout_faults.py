@@ -1,7 +1,5 @@
 """Tests of rollouts while agents, Consul, proxies and sides fail, and of weights that an operator sets."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

@@ -1,7 +1,5 @@
 """Tests of rollouts through two real proxies, with three agents, Consul and 50 requests a second."""
 
-from __future__ import annotations
-
 import json
 import time
 

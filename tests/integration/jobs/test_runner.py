@@ -3,8 +3,6 @@
 The job type is defined in agents/job_agent.py.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

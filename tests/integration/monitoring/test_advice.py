@@ -1,7 +1,5 @@
 """The advice in `status` does no harm when the agents, and not the servers, are the ones that cannot see."""
 
-from __future__ import annotations
-
 import sqlite3
 import time
 from contextlib import closing

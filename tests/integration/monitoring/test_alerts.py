@@ -1,7 +1,5 @@
 """Tests of alerts and remediations with a real Alertmanager."""
 
-from __future__ import annotations
-
 import json
 import re
 import signal
@@ -92,13 +90,13 @@ def test_documented_route_does_not_divert_alerts_from_other_receivers(tmp_path: 
     root = Path(__file__).parents[3]
 
     def receivers(configuration: object) -> list[str]:
-        (tmp_path / "am.yml").write_text(json.dumps(configuration), encoding="utf-8")
+        (tmp_path / "am.yml").write_text(json.dumps(configuration))
         command = (amtool, "config", "routes", "test", f"--config.file={tmp_path}/am.yml", f"severity={severity}")
         return subprocess.run(command, capture_output=True, text=True, check=True, timeout=60).stdout.strip().split(",")
 
-    merged = yaml.safe_load((root / existing).read_text(encoding="utf-8") if existing.endswith(".yml") else existing)
+    merged = yaml.safe_load((root / existing).read_text() if existing.endswith(".yml") else existing)
     before = receivers(merged)
-    (example,) = re.findall(r"(?s)```yaml\n(route:.*?)```", (root / "docs/remediations.md").read_text(encoding="utf-8"))
+    (example,) = re.findall(r"(?s)```yaml\n(route:.*?)```", (root / "docs/remediations.md").read_text())
     added = yaml.safe_load(example)
     assert receivers(added) == ["quorate", "team"], "the example is a complete file"
     first, *last = added["route"]["routes"]

@@ -1,7 +1,5 @@
 """Tests the values of the dashboards' queries in a real Prometheus, on small series that have one sample a minute."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

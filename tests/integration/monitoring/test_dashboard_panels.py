@@ -1,7 +1,5 @@
 """Checks the units, value mappings, colours and layout of the dashboards, from their JSON alone."""
 
-from __future__ import annotations
-
 import ast
 import json
 import re

@@ -3,8 +3,6 @@
 Only the forecast has imported samples as its source, because it needs hours of history.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import os
@@ -140,7 +138,7 @@ async def monitoring(directory: Path, rules: Iterable[dict[str, Any]] = (), **se
         "defaults": {"every": "1s", "timeout": "20s", "rise": 1, "fall": 1},
     }
     config = directory / "quorate.yaml"
-    config.write_text(yaml.safe_dump(tree | sections), encoding="utf-8")
+    config.write_text(yaml.safe_dump(tree | sections))
     supervisor = Supervisor()
     supervisor.start(Program("one", [sys.executable, "-m", "agent", "agent", "-c", str(config), "--node", "one"], directory / "log"))
     try:

@@ -1,7 +1,5 @@
 """A check without `level` reports all that it tests, and triggers actions only by its liveness test. Real agents and servers."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

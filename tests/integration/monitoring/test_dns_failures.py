@@ -4,8 +4,6 @@ The agents use the C library's resolver in a private network namespace. Docker f
 is NXDOMAIN, SERVFAIL or no response.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

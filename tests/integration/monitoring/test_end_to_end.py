@@ -4,8 +4,6 @@ The servers are real. The checks are those that `quorate init` writes, plus mini
 without the failover groups, which would repair the failures. Only the check intervals and the `for` of the shipped rules are shortened.
 """
 
-from __future__ import annotations
-
 import json
 import ssl
 import subprocess
@@ -84,7 +82,7 @@ class Deployment:
             "checks": {name: check | {"on": ["one"], "every": "2s", "timeout": "1900ms"} for name, check in checks.items()},
         }
         self.config.parent.mkdir()  # away from the token that init wrote
-        self.config.write_text(yaml.safe_dump(tree), encoding="utf-8")
+        self.config.write_text(yaml.safe_dump(tree))
         # In the agent's mount namespace, the primary's data directory is a small file system.
         script = 'mount -t tmpfs -o size=4m none "$1" && echo $$ > "$2" && shift 2 && exec "$@"'
         agent = (sys.executable, "-m", "agent", "agent", "--config", self.config)
@@ -94,7 +92,7 @@ class Deployment:
 
         self.alertmanager = stack.enter_context(Alertmanager(require_part("Alertmanager")))
         self.alertmanager.start_with(ALERTS / "alertmanager.yml")
-        groups = yaml.safe_load((ALERTS / "quorate.rules.yml").read_text(encoding="utf-8"))["groups"]
+        groups = yaml.safe_load((ALERTS / "quorate.rules.yml").read_text())["groups"]
         for rule in (rule for group in groups for rule in group["rules"]):
             if rule.get("alert") in {"QuorateCheckUnhealthy", "QuorateCheckDegraded", "QuorateCheckUnknown"}:
                 rule["for"] = "2s"
@@ -107,10 +105,10 @@ class Deployment:
 
     def _init(self, name: str, *args: object, answers: str = "{}") -> dict[str, dict]:
         file = self.directory / f"{name}.yaml"
-        (self.directory / "answers.yaml").write_text(answers, encoding="utf-8")
+        (self.directory / "answers.yaml").write_text(answers)
         options = ("--node", "one", "--address", "127.0.0.1", "--output", file, "--answers", self.directory / "answers.yaml")
         assert run(["init", "--yes", *map(str, (*options, *args))]) == 0
-        return derived_checks(read_document(file.read_text(encoding="utf-8"), {}).values)
+        return derived_checks(read_document(file.read_text(), {}).values)
 
     def _start_postgres(self, stack: ExitStack) -> dict[str, dict]:
         self.primary = stack.enter_context(new_server(oldest_and_newest()[-1]))

@@ -1,7 +1,5 @@
 """Tests of gates as a CI job uses them: real agents, a real HTTP server, and the unmodified script from docs/gates.md."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os
@@ -90,9 +88,9 @@ async def regions(program_dir: Path) -> AsyncIterator[Regions]:
         },
         "gates": {"ha": {"needs": ["east", "west"], "hold": "500ms"}},
     }
-    (program_dir / "quorate.yaml").write_text(yaml.safe_dump(tree), encoding="utf-8")
+    (program_dir / "quorate.yaml").write_text(yaml.safe_dump(tree))
     terragrunt = program_dir / "terragrunt"
-    terragrunt.write_text(f'#!/bin/sh\necho "$@" > {program_dir}/applied\n', encoding="utf-8")
+    terragrunt.write_text(f'#!/bin/sh\necho "$@" > {program_dir}/applied\n')
     terragrunt.chmod(0o755)
     for node in NODES:
         command = [sys.executable, "-m", "agent", "agent", "--config", str(program_dir / "quorate.yaml"), "--node", node]
@@ -109,8 +107,8 @@ async def regions(program_dir: Path) -> AsyncIterator[Regions]:
 
 
 async def test_documented_script_waits_until_both_regions_are_healthy(regions: Regions) -> None:
-    (script,) = re.findall(r"```sh\n(.*?)```", MANUAL.read_text(encoding="utf-8"), re.DOTALL)
-    (regions.directory / "job.sh").write_text(script, encoding="utf-8")
+    (script,) = re.findall(r"```sh\n(.*?)```", MANUAL.read_text(), re.DOTALL)
+    (regions.directory / "job.sh").write_text(script)
     job = await regions.start("/bin/sh", regions.directory / "job.sh")
     assert job.stderr is not None
     async with asyncio.timeout(READY_TIMEOUT_S):
@@ -127,14 +125,14 @@ async def test_documented_script_waits_until_both_regions_are_healthy(regions: R
 
 
 async def test_job_fails_if_the_gate_stays_closed_past_its_timeout(regions: Regions) -> None:
-    (regions.directory / "job.sh").write_text("set -eu\nquorate gate ha --wait 1s\nterragrunt apply\n", encoding="utf-8")
+    (regions.directory / "job.sh").write_text("set -eu\nquorate gate ha --wait 1s\nterragrunt apply\n")
     assert (await regions.run("/bin/sh", regions.directory / "job.sh"))[0] == 1
     assert not regions.was_applied
     code, output = await regions.run("quorate", "gate", "ha", "--output", "json")
     gate = json.loads(output)
     assert (code, gate["state"], [need["name"] for need in gate["needs"] if need["blocks"]]) == (1, "closed", ["west"])
     file = regions.directory / "quorate.yaml"
-    file.write_text(file.read_text(encoding="utf-8").replace("    - west\n", ""), encoding="utf-8")
+    file.write_text(file.read_text().replace("    - west\n", ""))
     regions.supervisor.send_signal("n1", signal.SIGHUP)
     await eventually_async(lambda: regions.has_gate_state("n1", "open"), READY_TIMEOUT_S, "a reload applies the changed gate")
 

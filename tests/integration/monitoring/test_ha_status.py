@@ -1,7 +1,5 @@
 """Tests of the example with two cloudspaces: a real agent, two real clusters, and what the CLI reports about them."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os
@@ -35,7 +33,7 @@ class Deployment:
         self.file = directory / "quorate.yaml"
         self.supervisor = Supervisor()
         self.west = west
-        self.tree = yaml.safe_load(EXAMPLE.read_text(encoding="utf-8"))
+        self.tree = yaml.safe_load(EXAMPLE.read_text())
         self.tree["state_dir"] = str(directory / "state")
         self.tree["coordination"]["local"]["path"] = str(directory / "coordination.sqlite")
         self.tree["nodes"]["ops1"]["api"] = f"127.0.0.1:{free_port()}"
@@ -46,7 +44,7 @@ class Deployment:
                 cluster.add_node(f"{name}-{number}", f"{name}-nodepool", label=LABEL)
 
     def write_config(self) -> None:
-        self.file.write_text(yaml.safe_dump(self.tree, sort_keys=False), encoding="utf-8")
+        self.file.write_text(yaml.safe_dump(self.tree, sort_keys=False))
 
     def start(self) -> None:
         self.write_config()

@@ -1,7 +1,5 @@
 """Tests of two agents that only run checks: each sees the other's checks, history survives a restart, and a lost node is noticed."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys
@@ -40,7 +38,7 @@ class Nodes:
             },
             "notifications": {"ops": {"webhook": {"url": webhook}, "after": "300ms"}},
         }
-        self._config.write_text(yaml.safe_dump(tree), encoding="utf-8")
+        self._config.write_text(yaml.safe_dump(tree))
 
     def start(self, node: str) -> None:
         self.supervisor.start(Program(node, [*QUORATE, "agent", "-c", str(self._config), "--node", node], self._directory / f"{node}.log"))

@@ -1,7 +1,5 @@
 """Tests of the notifications about a real group, sent by three agents that all observe the same events."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections import Counter

@@ -1,7 +1,5 @@
 """A page arrives at every kind of receiver, however many checks fail, and its resolution closes the incident."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

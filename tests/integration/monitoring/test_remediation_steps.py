@@ -1,7 +1,5 @@
 """Tests of the remediation steps that restart a container or a unit, with real Docker and systemd."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

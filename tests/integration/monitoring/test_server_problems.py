@@ -1,7 +1,5 @@
 """Tests of what the agent reports about failing real servers: the cause of an exit, refused writes, replay lag and differences."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, suppress
@@ -146,7 +144,7 @@ async def test_config_check_tests_the_consul_token() -> None:
             _, errors = await precondition_messages(parse(text, "f", {}), "r1")
             return errors
 
-        policy = POLICY.read_text(encoding="utf-8")
+        policy = POLICY.read_text()
         assert await check(cluster.create_token(policy)) == ()
         (read_only,) = await check(cluster.create_token(policy.replace('"write"', '"read"')))
         assert "Permission denied" in read_only
@@ -216,9 +214,9 @@ async def test_slots_and_hba_rules_that_only_the_primary_has_are_reported(pair: 
     for name in ("barman", slot_name("b")):
         primary.psql(f"SELECT pg_create_physical_replication_slot('{name}')")
     rules = Path(primary.psql("SHOW hba_file"))
-    before = rules.read_text(encoding="utf-8")
+    before = rules.read_text()
     added = "# a comment\nhost replication backup 127.0.0.9/32 trust\nhost all shop 127.0.0.9/32 scram-sha-256\n"
-    rules.write_text(added + before, encoding="utf-8")
+    rules.write_text(added + before)
     inventories = await inventories_of(a=pair.primary, b=pair.standby)
     assert [sentence for _, sentence in compare_inventories("postgres", *inventories.values())] == [
         "logical replication slot debezium is lost if pg2 is promoted",

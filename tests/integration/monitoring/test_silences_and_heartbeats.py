@@ -1,7 +1,5 @@
 """Two real agents with a heartbeat check, which an operator silences through the node that does not run it."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import AsyncIterator
@@ -41,7 +39,7 @@ class Agents:
             "checks": {name: check | {"token": token} for name, token in TOKENS.items()},
             "notifications": {"ops": {"webhook": {"url": receiver.url}, "after": "300ms"}},
         }
-        self._config.write_text(yaml.safe_dump(tree), encoding="utf-8")
+        self._config.write_text(yaml.safe_dump(tree))
 
     async def start(self) -> None:
         for node in self._api:

@@ -3,8 +3,6 @@
 To add a source, add a row to SOURCES and to the table in docs/status.md, from which its time limit is read.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 import time
@@ -125,7 +123,7 @@ CASES = [
 
 
 def stated_times_s() -> dict[tuple[str, str], float]:
-    section = MANUAL.read_text(encoding="utf-8").partition("### Lost sources")[2].partition("\n#")[0]
+    section = MANUAL.read_text().partition("### Lost sources")[2].partition("\n#")[0]
     rows = re.findall(r"(?m)^\| (\w+) \| (.+?) \| (\d+) (s|min)\b", section)
     return {(verdict, name): int(number) * (60 if unit == "min" else 1) for verdict, name, number, unit in rows}
 

@@ -1,7 +1,5 @@
 """Tests the health check of a service that runs only on the leader, as a standby reports it."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys

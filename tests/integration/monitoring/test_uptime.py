@@ -1,7 +1,5 @@
 """Tests of the record of availability with real agents."""
 
-from __future__ import annotations
-
 import asyncio
 import csv
 import itertools

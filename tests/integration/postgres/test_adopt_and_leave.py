@@ -1,7 +1,5 @@
 """Tests of `config check --node` before quorate takes over an existing Postgres, and of `leave` when it hands it back."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests that a running Postgres keeps serving clients while the agents are installed and when the group bootstraps."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests of what the Postgres reader reports for a real server that is busy, frozen, on a hung disk or being restored."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import fcntl

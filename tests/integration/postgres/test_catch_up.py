@@ -1,7 +1,5 @@
 """Tests with real servers for a returning standby that catches up from an archive, its local WAL or a partial record."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from contextlib import AsyncExitStack

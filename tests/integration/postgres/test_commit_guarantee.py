@@ -1,7 +1,5 @@
 """Tests, on groups of real servers, of the ways in which a commit can return without the synchronous standby."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

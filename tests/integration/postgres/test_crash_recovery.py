@@ -1,7 +1,5 @@
 """Tests that a primary that crashed during a large transaction recovers, and stays closed to clients if that is interrupted."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -76,7 +74,7 @@ def large_transaction(server: PostgresServer) -> Iterator[None]:
 
 
 def is_locked(node: Member) -> bool:
-    return LOCK_SETTING in (node.server.data_dir / "postgresql.auto.conf").read_text(encoding="utf-8")
+    return LOCK_SETTING in (node.server.data_dir / "postgresql.auto.conf").read_text()
 
 
 async def assert_recovers(node: Member) -> None:

@@ -1,7 +1,5 @@
 """Tests with existing servers: settings outside quorate's files, a hanging archive, a standby that was started manually."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
@@ -38,7 +36,7 @@ class Pair:
 
 def set_in_file(server: PostgresServer, **settings: str) -> None:
     """Append settings to the server's main configuration file, as an administrator would."""
-    with server.config_file.open("a", encoding="utf-8") as file:
+    with server.config_file.open("a") as file:
         file.writelines(f"{name} = '{value}'\n" for name, value in settings.items())
 
 

@@ -1,7 +1,5 @@
 """Tests with real servers that a failover waits for no checkpoint, and that absent members keep their WAL, within bounds."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

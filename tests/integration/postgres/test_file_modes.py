@@ -1,7 +1,5 @@
 """Tests that Postgres starts and replicates after Kubernetes has applied `fsGroup` to its volume."""
 
-from __future__ import annotations
-
 import contextlib
 import stat
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Tests of the steps that shorten a change of the primary, with real servers."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """Tests with real servers that a standby loses no data if its new upstream fails at the very start of a timeline."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Tests with a real primary that the agent tells commits from other WAL."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import dataclass

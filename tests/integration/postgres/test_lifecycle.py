@@ -1,7 +1,5 @@
 """Tests of Start, Stop, Fence and Seal with real servers: after any crash, only a promotion makes a server writable."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

@@ -1,7 +1,5 @@
 """`postgres.parameters` and `postgres.pg_hba` on a real server: a change that locks clients out is refused or undone."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

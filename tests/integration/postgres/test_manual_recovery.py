@@ -1,7 +1,5 @@
 """Tests of the Postgres adapter operations behind `failover`, `recover` and `reinit`, with servers that share a WAL archive."""
 
-from __future__ import annotations
-
 import shutil
 from contextlib import AsyncExitStack
 from dataclasses import dataclass

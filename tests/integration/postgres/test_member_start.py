@@ -1,7 +1,5 @@
 """Tests that a member recovers by itself in every case in which an unmanaged Postgres would."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from dataclasses import replace

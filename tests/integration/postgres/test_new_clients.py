@@ -1,7 +1,5 @@
 """A real Postgres whose old connections work while it serves no new client is not reported as running."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Tests of a member whose paths or version change, as in a major upgrade."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from dataclasses import replace

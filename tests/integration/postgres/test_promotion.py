@@ -1,7 +1,5 @@
 """Tests of Promote and SetSyncNames with real servers: immediate seal, synchronous first commit, unused timeline number."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

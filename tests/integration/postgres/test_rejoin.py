@@ -1,7 +1,5 @@
 """Tests of Rewind and Copy with real servers: a diverged member streams again, is never writable, and survives interruption."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import shutil
@@ -346,7 +344,7 @@ async def test_base_backup_does_not_stream_under_the_node_name(oldest_diverged: 
     new.server.psql("ALTER SYSTEM SET log_connections = on")
     new.server.psql("SELECT pg_reload_conf()")
     await copy(oldest_diverged)._fetch()
-    log = new.server.log_file.read_text(encoding="utf-8")
+    log = new.server.log_file.read_text()
     names = re.findall(r"replication connection authorized: .*application_name=(.+)", log)
     assert names
     assert old.instance.node not in names

@@ -1,7 +1,5 @@
 """Tests of StopReceiving and Follow with real servers: a final position never advances, and a following standby streams."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """quorate's own sessions on a server whose roles have an application's settings."""
 
-from __future__ import annotations
-
 import psycopg
 import pytest
 

@@ -1,7 +1,5 @@
 """Tests of `sync_timeout: never` and a delayed standby in a group of real servers. A frozen WAL receiver simulates a dead host."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

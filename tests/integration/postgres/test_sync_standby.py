@@ -3,8 +3,6 @@
 A frozen WAL receiver simulates the dead host: its kernel still accepts packets, but nothing is sent back and no connection is reset.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

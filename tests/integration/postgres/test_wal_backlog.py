@@ -1,7 +1,5 @@
 """Tests with real servers for standbys that have unreplayed WAL or need WAL that has been removed."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack

@@ -1,7 +1,5 @@
 """The preconditions of an agent's restart, on real files, and an agent that restarts although they fail."""
 
-from __future__ import annotations
-
 import json
 import signal
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Certificates that are about to expire are named, and renewed ones are loaded, on real servers."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import cast

@@ -1,7 +1,5 @@
 """Tries the application's connection against a real leader and a real candidate, as their witness does."""
 
-from __future__ import annotations
-
 import json
 import ssl
 import threading

@@ -1,7 +1,5 @@
 """Examines real databases for what their host lacks, and verifies that this harms nothing."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 

@@ -1,7 +1,5 @@
 """Changes real servers, and tests which of the changes count as harmful."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

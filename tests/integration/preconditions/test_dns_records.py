@@ -1,7 +1,5 @@
 """What `doctor` says about DNS names before quorate takes them over."""
 
-from __future__ import annotations
-
 import copy
 import json
 from collections.abc import Mapping

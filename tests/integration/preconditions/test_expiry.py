@@ -1,7 +1,5 @@
 """Roles and Consul tokens that are about to expire, on real servers."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Breaks the connections and logins to real servers, and checks whom the preconditions blame."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Iterator, Mapping

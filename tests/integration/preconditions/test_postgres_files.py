@@ -1,7 +1,5 @@
 """Edits the files of a real Postgres, with and without a reload."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

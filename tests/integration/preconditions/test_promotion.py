@@ -1,7 +1,5 @@
 """Breaks on real servers what a promotion needs, and repairs it."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

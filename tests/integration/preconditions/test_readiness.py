@@ -1,7 +1,5 @@
 """Whether a real group calls its next failover ready."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

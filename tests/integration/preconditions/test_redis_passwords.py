@@ -1,7 +1,5 @@
 """Changes the passwords of a real Redis, and checks that exactly those changes are reported which a restart would undo."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

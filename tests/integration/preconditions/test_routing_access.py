@@ -1,7 +1,5 @@
 """Tests of the precondition `routing_access` against real name servers and proxies, and of how many requests it sends."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

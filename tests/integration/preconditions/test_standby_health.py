@@ -1,7 +1,5 @@
 """Tests of the precondition `health_checks`, with the real scheduler and an HTTPS server that has the wrong certificate."""
 
-from __future__ import annotations
-
 import json
 import ssl
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests of the preconditions of a VIP, against the kernel in a private network namespace."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import socket

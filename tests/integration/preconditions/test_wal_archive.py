@@ -1,7 +1,5 @@
 """Tests of a member that can read a backup repository but not write to it, with real agents, pgBackRest and restic."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

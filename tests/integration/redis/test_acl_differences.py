@@ -1,7 +1,5 @@
 """Tests that differences in ACL users and modules between real Redis servers are reported."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Tests of the Redis actions with real servers: sealing, promotion, replication and stopping."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

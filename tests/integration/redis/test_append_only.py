@@ -1,7 +1,5 @@
 """`durability: sync` turns on the append-only file of a real server without risking its data, and reports eviction."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from dataclasses import replace

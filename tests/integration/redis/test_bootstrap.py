@@ -1,7 +1,5 @@
 """Tests of which data a new group starts with when its Redis servers were already running."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys
@@ -31,7 +29,7 @@ async def new_group(directory: Path, settings: Mapping[str, str], keys: Mapping[
 async def test_running_master_leads_rather_than_a_long_disconnected_replica(tmp_path: Path) -> None:
     """An append-only file stores no offset, so after a stop the master's offset is lower than the replica's."""
     async with new_group(tmp_path, {"appendonly": "yes"}) as group:
-        with group.config_file("r2").open("a", encoding="utf-8") as file:
+        with group.config_file("r2").open("a") as file:
             file.write(f"replicaof 127.0.0.1 {group.ports['r1']}\nmasteruser quorate-replica\nmasterauth {PASSWORD}\n")
         for name in ("r1", "r2"):
             group.start_manually(name)

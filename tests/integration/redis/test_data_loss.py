@@ -1,7 +1,5 @@
 """Tests with real servers that a Redis which has lost its data never makes the others copy that loss."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

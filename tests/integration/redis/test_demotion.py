@@ -1,7 +1,5 @@
 """Demotes a real Redis primary, and verifies what its clients and its successor get."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack

@@ -1,7 +1,5 @@
 """Tests with three agents and three Redis servers, without Sentinel: which member leads after each failure, and that no data is wiped."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """The edits of redis.conf that wait for a restart, although quorate, or an operator's CONFIG REWRITE, changes that file."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The replies of a real primary wait for its synchronous standby, and holding them does no harm."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """Tests of the write probe that changes no data, and of how the agent classifies a busy server, with real Redis."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Tests that saved but unreplicated writes of a crashed Redis primary are served again, or kept in loadable files."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shutil

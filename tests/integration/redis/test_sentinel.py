@@ -3,8 +3,6 @@
 The VIP is a fake that records which node holds it and when. test_sentinel_vip.py tests the same with a real VIP between hosts.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncIterator

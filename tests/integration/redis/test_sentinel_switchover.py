@@ -1,7 +1,5 @@
 """Tests of switchovers with real Sentinels, the ACL from the manual, and a client that finds the master through Sentinel."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """Tests of how soon a VIP follows the master, on three hosts with Redis, Sentinel and an agent each."""
 
-from __future__ import annotations
-
 import signal
 import sys
 import time

@@ -1,7 +1,5 @@
 """Tests of the example that routes traffic to the healthy one of two cloudspaces, with five agents, Consul and BIND."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import sys
@@ -35,7 +33,7 @@ class Traffic:
         self.directory = directory
         self.bind = bind
         self.supervisor = Supervisor()
-        self.tree = yaml.safe_load(EXAMPLE.read_text(encoding="utf-8").replace(" on:", " 'on':"))  # YAML 1.1 would read true
+        self.tree = yaml.safe_load(EXAMPLE.read_text().replace(" on:", " 'on':"))  # YAML 1.1 would read true
         self.down: set[str] = set()
         self.targets: list[str] = []
         """The successive targets of the DNS name."""
@@ -60,7 +58,7 @@ class Traffic:
             tree["checks"][f"{site}-serves"]["url"] = f"http://127.0.0.1:{balancer_port}/{site}"
         dns = tree["groups"]["traffic"]["follows_leader"][0]["dns"]
         dns |= {"server": f"127.0.0.1:{self.bind.port}", "tsig_file": str(self.bind.key_file)}
-        file.write_text(yaml.safe_dump(tree, sort_keys=False), encoding="utf-8")
+        file.write_text(yaml.safe_dump(tree, sort_keys=False))
         for node in tree["nodes"]:
             state = self.directory / "state" / node
             state.mkdir(parents=True, mode=0o700)

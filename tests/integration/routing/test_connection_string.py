@@ -1,7 +1,5 @@
 """Tests that the connection string in docs/applications.md finds the primary, whichever other member is down."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from itertools import permutations
@@ -25,7 +23,7 @@ def test_multi_host_connection_string_finds_the_primary(make_postgres: Callable[
     primary.start()
     standby.base_backup_from(primary)
     standby.start()
-    (parameters,) = re.findall(r"^host=[0-9.,]+ (.+)$", MANUAL.read_text(encoding="utf-8"), re.MULTILINE)
+    (parameters,) = re.findall(r"^host=[0-9.,]+ (.+)$", MANUAL.read_text(), re.MULTILINE)
     login = f"user=plain password={PASSWORDS['plain']} dbname=postgres"
     with blackhole() as dead_port:
         for ports in permutations((dead_port, standby.port, primary.port)):

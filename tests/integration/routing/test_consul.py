@@ -1,7 +1,5 @@
 """Tests of the endpoints stored in Consul: minimal ACL permissions, concurrent leaders, and entries written by others."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Iterator
@@ -38,7 +36,7 @@ def consul() -> Iterator[ConsulCluster]:
 def token_file(consul: ConsulCluster, tmp_path: Path) -> Iterator[Path]:
     """Provide a token with the policy in config/consul/signposts.hcl, and delete what it wrote afterwards."""
     file = tmp_path / "token"
-    file.write_text(consul.create_token(POLICY.read_text(encoding="utf-8")), encoding="utf-8")
+    file.write_text(consul.create_token(POLICY.read_text()))
     yield file
     for prefix in ("traefik", "quorate-signposts"):
         consul.servers[0].request(f"/v1/kv/{prefix}?recurse=1", "DELETE")
@@ -67,7 +65,7 @@ async def test_shipped_policy_is_sufficient_and_required(kind: str, consul: Cons
 @KINDS
 async def test_access_is_verified_only_for_a_token_that_may_write(kind: str, consul: ConsulCluster, token_file: Path) -> None:
     await endpoint(kind, consul, token_file).verify_access(leader(1))
-    token_file.write_text(consul.create_token(POLICY.read_text(encoding="utf-8").replace('"write"', '"read"')), encoding="utf-8")
+    token_file.write_text(consul.create_token(POLICY.read_text().replace('"write"', '"read"')))
     reader = endpoint(kind, consul, token_file)
     assert (await reader.read_state(leader(1))).epoch is None
     with pytest.raises(ActionError, match="denies access"):

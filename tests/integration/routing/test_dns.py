@@ -1,7 +1,5 @@
 """Tests of DNS routing with real agents and Postgres, a real BIND with a secondary, and an unreachable provider."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time
@@ -49,7 +47,7 @@ async def resolve(server: BindServer) -> set[str]:
 
 def endpoint_events(group: TestGroup, node: str) -> list[str]:
     """Return the endpoint and circuit breaker events that the node's agent has logged."""
-    lines = (group.cluster.directory / f"{node}.agent.log").read_text(encoding="utf-8").splitlines()
+    lines = (group.cluster.directory / f"{node}.agent.log").read_text().splitlines()
     records = [json.loads(line) for line in lines if line.startswith("{") and ('"signpost.' in line or '"circuit.' in line)]
     return [f"{entry['event']} {entry['sentence']}" for entry in records]
 

@@ -1,7 +1,5 @@
 """Tests of the haproxy endpoint beyond its contract tests: an unreachable instance, sessions, weights and errors."""
 
-from __future__ import annotations
-
 import asyncio
 import http.client
 import socket

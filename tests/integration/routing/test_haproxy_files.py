@@ -3,8 +3,6 @@
 HAProxy is real. The members are substitutes whose database answers with its role, and whose standbys never finish a health check.
 """
 
-from __future__ import annotations
-
 import re
 import socket
 import socketserver

@@ -1,7 +1,5 @@
 """Tests of the pgbouncer endpoint as clients see it: which stay connected, which are waited for, and which are disconnected."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import time
@@ -61,7 +59,7 @@ def leader(nodes: Mapping[str, PostgresServer], node: str, address: str = "127.0
 
 def endpoint(server: PgBouncerServer, register: ProxyPauses | None = None, **options: object) -> PgBouncerEndpoint:
     password_file = server.directory / "password"
-    password_file.write_text(PASSWORDS["quorate"], encoding="utf-8")
+    password_file.write_text(PASSWORDS["quorate"])
     raw = {"consoles": [server.socket], "databases": [DATABASE], "prepared": server.prepared, "password_file": str(password_file)}
     pgbouncer = PgBouncerEndpoint(PgBouncerOptions.model_validate({**raw, "timeout": "10s", **options}))
     pgbouncer.register = MemoryPauses() if register is None else register
@@ -234,7 +232,7 @@ async def test_leader_can_be_addressed_by_host_name(start_pgbouncer: PgBouncerFa
         text = (
             f"%include {server.directory}/base.ini\n[databases]\n{DATABASE} = host=localhost port={postgres_server.port} dbname=postgres\n"
         )
-        Path(server.prepared.replace("{node}", node)).write_text(text, encoding="utf-8")
+        Path(server.prepared.replace("{node}", node)).write_text(text)
     await endpoint(server).update(new_leader, GUARD)
     with server.connect() as client:
         assert port_behind(client) == nodes["pg2"].port

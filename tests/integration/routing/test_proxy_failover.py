@@ -1,7 +1,5 @@
 """Tests of a failover as clients of HAProxy, PgBouncer and Consul's catalogue see it, with real agents, Postgres and proxies."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Callable
@@ -35,7 +33,7 @@ def primary_behind(port: int, database: str) -> int | None:
 
 async def test_clients_of_every_proxy_reach_the_new_leader(postgres_bin: Path, tmp_path: Path) -> None:
     password_file = tmp_path / "password"
-    password_file.write_text(PASSWORDS["quorate"], encoding="utf-8")
+    password_file.write_text(PASSWORDS["quorate"])
     with (
         HAProxyServer(require_part("HAProxy"), {}) as haproxy,
         PgBouncerServer(require_part("PgBouncer"), {}) as pgbouncer,

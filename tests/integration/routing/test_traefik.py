@@ -1,7 +1,5 @@
 """Tests that both Traefik types are verified in the API of a real Traefik, and what a group reports if Traefik ignores an update."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Tests of a VIP shared by two hosts: which host gets a client's packets, and when. The hosts are isolated network namespaces."""
 
-from __future__ import annotations
-
 import signal
 import sys
 import time

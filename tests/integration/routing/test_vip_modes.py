@@ -3,8 +3,6 @@
 keepalived runs with the configuration from docs/vip.md, except for its addresses, its interface and a shorter advertisement interval.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import signal
@@ -88,7 +86,7 @@ class Lab:
         directory = self.network.directory
         host.run(["mount", "-t", "tmpfs", "none", "/run"])
         host.run(["mkdir", "/run/quorate"])
-        text = (ROOT / "docs" / "vip.md").read_text(encoding="utf-8")
+        text = (ROOT / "docs" / "vip.md").read_text()
         example = re.search(r"```\n(# /etc/keepalived/keepalived\.conf.*?)```", text, re.DOTALL)
         assert example is not None
         replacements = {

@@ -1,7 +1,5 @@
 """Tests that the weights on two real proxies follow the capacity of two real Kubernetes clusters."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

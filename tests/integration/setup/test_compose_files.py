@@ -1,7 +1,5 @@
 """Runs the command that `init` prints through the real Compose, and compares the services with those of the user's own command."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex
@@ -62,7 +60,7 @@ def containers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[list
 def write(files: dict[str, str]) -> None:
     for name, text in files.items():
         Path(name).parent.mkdir(exist_ok=True)
-        Path(name).write_text(text + "\n", encoding="utf-8")
+        Path(name).write_text(text + "\n")
 
 
 def container(project: str, *files: str, env_file: str = "") -> dict[str, Any]:
@@ -94,7 +92,7 @@ def assert_only_the_sidecar_is_added(own_options: str, arguments: str, capsys: p
     after = resolved(*command)
     del after["services"]["quorate"]
     assert (after["name"], after["services"]) == (before["name"], before["services"])
-    checks = yaml.safe_load(Path(command[1], "quorate/quorate.yaml").read_text(encoding="utf-8"))["checks"]
+    checks = yaml.safe_load(Path(command[1], "quorate/quorate.yaml").read_text())["checks"]
     assert checks.keys() == before["services"].keys()
     assert init(arguments, capsys) == command
 
@@ -169,7 +167,7 @@ def test_group_on_etcd_has_three_servers_at_the_configured_urls(capsys: pytest.C
     urls = [f"http://{server['networks']['quorate']['ipv4_address']}:2379" for server in servers]
     assert urls == [f"http://192.0.2.{number}:2379" for number in (21, 22, 23)]
     assert [server["environment"]["ETCD_ADVERTISE_CLIENT_URLS"] for server in servers] == urls
-    assert yaml.safe_load(Path("quorate/quorate.yaml").read_text(encoding="utf-8"))["coordination"] == {"etcd": {"url": urls}}
+    assert yaml.safe_load(Path("quorate/quorate.yaml").read_text())["coordination"] == {"etcd": {"url": urls}}
     assert not [name for name in (*services, *map(str, Path("quorate").iterdir())) if "consul" in name]
 
 

@@ -1,7 +1,5 @@
 """Tests the creation of a Compose group's roles on a real Postgres, with psql in place of the container."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

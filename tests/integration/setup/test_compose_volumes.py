@@ -1,7 +1,5 @@
 """Tests of the data volumes of compose.yaml in a real Docker Engine, with the layouts of the official Postgres images."""
 
-from __future__ import annotations
-
 import tarfile
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests of the Consul server configurations that quorate ships or generates, with a real server."""
 
-from __future__ import annotations
-
 import json
 import re
 import time

@@ -1,7 +1,5 @@
 """Tests of `quorate create` next to an existing cluster, in the layouts of common container images."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Iterator

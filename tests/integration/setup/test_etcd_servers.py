@@ -1,7 +1,5 @@
 """Real etcd servers start from the files of `quorate init`, and the written configuration can use them with the written user."""
 
-from __future__ import annotations
-
 import shlex
 import sys
 from pathlib import Path
@@ -53,7 +51,7 @@ def test_servers_form_a_cluster_in_which_the_user_has_only_its_prefix(tmp_path: 
     require_hosts()
     program = require_part(release)
     require_part("etcd")  # for etcdctl
-    (tmp_path / "patroni.yml").write_text(patroni_file(), encoding="utf-8")
+    (tmp_path / "patroni.yml").write_text(patroni_file())
     files = f"--from {tmp_path}/patroni.yml --output {tmp_path}/quorate.yaml --etcd-config {tmp_path} --etcd-policy {tmp_path}/user.sh"
     assert run(["init", "--yes", "--member", "pg2=192.0.2.12", "--witness", "w=192.0.2.13", *shlex.split(files)]) == 0
     with Network() as network:

@@ -1,7 +1,5 @@
 """Tests that the checks which `quorate init` generates detect common failures of real servers, using its credentials."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """Tests that `quorate init` next to a real primary writes a correct configuration and creates roles that can log in."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

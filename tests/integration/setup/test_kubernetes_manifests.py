@@ -3,8 +3,6 @@
 tests/lab/kubernetes runs the pods.
 """
 
-from __future__ import annotations
-
 import subprocess
 import urllib.error
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The package's postinst, with a real agent and a stand-in for systemctl."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Tests of `quorate drill --site` for a Postgres and a Redis group on the same agents, with one Consul and with two."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

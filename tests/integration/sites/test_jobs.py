@@ -1,7 +1,5 @@
 """Tests of jobs in a group whose two sites each have their own Consul, with real agents, Postgres and pgBackRest."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Tests of a group in two sites, with real agents, Postgres and two coordinators. The lab covers faults of the network between sites."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A figure is computed once: the page of a real agent, in a real browser, must show what the command line's JSON has."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

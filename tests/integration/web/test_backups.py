@@ -1,7 +1,5 @@
 """Tests of the web UI for a real group with backups, drills and a staged restore."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -1,7 +1,5 @@
 """Tests of the web UI's list of checks in a real browser, at phone and desktop widths, with a fake agent."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Tests of the dialog for an operator's requests, in a real browser with a fake agent."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import replace
@@ -129,7 +127,7 @@ async def test_stopped_agent_is_reported_in_words(browser: Browser, agent: FakeA
 
 async def test_token_may_have_any_character_and_ends_with_its_removal(browser: Browser, agent: FakeAgent, tmp_path: Path) -> None:
     file = tmp_path / "tokens.yaml"
-    file.write_text(f"tokens: [{{name: anna, roles: [operator], token: {TOKEN}}}]", encoding="utf-8")
+    file.write_text(f"tokens: [{{name: anna, roles: [operator], token: {TOKEN}}}]")
     file.chmod(0o600)
     async with serving(agent, Access(TokenFile(file))) as port:
         page = await opened(browser, f"127.0.0.1:{port}")
@@ -138,7 +136,7 @@ async def test_token_may_have_any_character_and_ends_with_its_removal(browser: B
         await confirm_twice(page, "Done")
         await page.press("#order-leave")
 
-        file.write_text("tokens: []", encoding="utf-8")
+        file.write_text("tokens: []")
         await page.press(PAUSE)
         await confirm_twice(page, "Refused: unknown token. Enter a token with the role operator.")
         assert [intent.who for intent in agent.intents.values()] == ["token anna"]

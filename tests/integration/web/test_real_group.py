@@ -5,14 +5,11 @@ screenshots in docs/status.md: `PICTURES=docs/images .venv/bin/python -m pytest 
 screenshots that exist in that directory, or writes all of them if it is empty.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncIterator, Callable
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 import pytest
 
@@ -27,7 +24,6 @@ PHONE = (360, 740)
 DESKTOP = (1280, 800)
 TOKEN = "a-token-of-annas-own"
 TIMEOUT_S = 60.0
-T = TypeVar("T")
 
 
 class Page:
@@ -39,7 +35,7 @@ class Page:
         self._screenshot_dir = Path(os.environ["PICTURES"]) if "PICTURES" in os.environ else None
         self._existing_screenshots = set() if self._screenshot_dir is None else {file.name for file in self._screenshot_dir.iterdir()}
 
-    async def _in_thread(self, function: Callable[..., T], *arguments: object) -> T:
+    async def _in_thread[T](self, function: Callable[..., T], *arguments: object) -> T:
         return await asyncio.to_thread(function, *arguments)
 
     async def open(self, node: str) -> None:
@@ -114,7 +110,7 @@ async def shop() -> AsyncIterator[asyncio.Server]:
 @pytest.fixture
 async def group(redis_binary: Path, tmp_path: Path, shop: asyncio.Server) -> AsyncIterator[RedisGroup]:
     tokens = tmp_path / "tokens.yaml"
-    tokens.write_text(f"tokens: [{{name: anna, roles: [operator], token: {TOKEN}}}]", encoding="utf-8")
+    tokens.write_text(f"tokens: [{{name: anna, roles: [operator], token: {TOKEN}}}]")
     tokens.chmod(0o600)
 
     port = shop.sockets[0].getsockname()[1]

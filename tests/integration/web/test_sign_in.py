@@ -1,7 +1,5 @@
 """Tests that Chromium can sign in to the web UI at a non-loopback address, in a private network namespace."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

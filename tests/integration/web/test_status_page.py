@@ -3,8 +3,6 @@
 test_check_list.py covers the list of checks, test_dialog.py the operator's requests, and test_real_group.py a real group.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncIterator

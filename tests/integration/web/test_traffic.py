@@ -1,7 +1,5 @@
 """Tests of the web UI during a rollout through real proxies."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -5,8 +5,6 @@ in every later read on a primary, and in the final read. Reads on a standby prom
 The appends are kept in memory; the reads are examined one at a time.
 """
 
-from __future__ import annotations
-
 import enum
 import itertools
 import math

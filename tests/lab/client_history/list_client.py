@@ -6,8 +6,6 @@ It gives up on a statement by closing the connection. It never sends a cancel re
 The keys in use change every few seconds, so that every list stays short.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import os
@@ -144,11 +142,11 @@ def _run(workers: list[Worker]) -> None:
 
 
 def main() -> None:
-    plan = Plan(**json.loads(Path(sys.argv[1]).read_text(encoding="utf-8")))
+    plan = Plan(**json.loads(Path(sys.argv[1]).read_text()))
     directory = Path(plan.folder)
     with (
-        (directory / APPENDS_FILE).open("w", buffering=1, encoding="utf-8") as appends,
-        (directory / READS_FILE).open("w", buffering=1, encoding="utf-8") as reads,
+        (directory / APPENDS_FILE).open("w", buffering=1) as appends,
+        (directory / READS_FILE).open("w", buffering=1) as reads,
     ):
         workers: list[Worker] = []
         for member in plan.members:

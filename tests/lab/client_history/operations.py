@@ -1,7 +1,5 @@
 """The operations of a client history, and their files. Each file has one JSON array a line, in the order of completion."""
 
-from __future__ import annotations
-
 import enum
 import itertools
 import json
@@ -56,7 +54,7 @@ def as_line(operation: Append | Read) -> str:
 def _load(path: Path) -> Iterator[list[Any]]:
     """Yield the complete lines. The client may not have created the file yet, or may be writing to it."""
     if path.exists():
-        with path.open(encoding="utf-8") as file:
+        with path.open() as file:
             yield from map(json.loads, itertools.takewhile(lambda line: line.endswith("\n"), file))
 
 

@@ -1,7 +1,5 @@
 """The lab's handle for a client history: it runs the list client, makes the final read, and passes both to the checker."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import shutil
@@ -82,7 +80,7 @@ class Recording:
             text = primary.psql(FINAL_READ_SQL, timeout_s)
         if not text:
             return None
-        (self.client.directory / FINAL_READ_FILE).write_text(text, encoding="utf-8")
+        (self.client.directory / FINAL_READ_FILE).write_text(text)
         return {int(key): values for key, values in json.loads(text).items()}
 
     def check(self, final: Lists | None, *, is_strict: bool, began_ns: int, duration_s: float) -> checker.Verdict:

@@ -6,8 +6,6 @@ An operation may wait for ever, so that a late reply is recorded. Another connec
 share the files, and one may die with its host, so an append is recorded as unknown before it is sent.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools
@@ -98,5 +96,5 @@ class Workers:
 
 
 if __name__ == "__main__":
-    given = Plan(**json.loads(Path(sys.argv[1]).read_text(encoding="utf-8")))
+    given = Plan(**json.loads(Path(sys.argv[1]).read_text()))
     asyncio.run(Workers(given, Path(given.folder) if given.targets else Path(given.folder).parent).run())

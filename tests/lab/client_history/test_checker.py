@@ -1,7 +1,5 @@
 """The checker reports each anomaly, tolerates what is not promised, and does not pass a history without evidence."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

@@ -1,7 +1,5 @@
 """The coordinators that a lab can run, by the name that `--coordinator` takes. The observer imports them, so they load no library."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from tests.lab.coordinators.base import Coordinator

@@ -1,7 +1,5 @@
 """What the lab needs to know about a type of coordinator."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

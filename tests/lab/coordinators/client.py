@@ -3,8 +3,6 @@
 python -m tests.lab.coordinators.client KEY [VALUE]    # prints or sets the key
 """
 
-from __future__ import annotations
-
 import http.client
 import os
 import sys

@@ -1,7 +1,5 @@
 """Consul in the lab, with the settings that docs/install.md recommends."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Sequence

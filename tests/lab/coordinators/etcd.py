@@ -1,7 +1,5 @@
 """etcd in the lab, with the settings and the user of docs/etcd.md. It compacts every minute, so that a longer run includes that."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The coordinator's server on one host of the lab."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import signal
@@ -53,7 +51,7 @@ class Server:
         self.directory.mkdir(parents=True, exist_ok=True)
         file = self.directory / "server.json"
         configuration = {**self.coordinator.configuration(self), **self.settings}
-        file.write_text(json.dumps({key: value for key, value in configuration.items() if value != "default"}), encoding="utf-8")
+        file.write_text(json.dumps({key: value for key, value in configuration.items() if value != "default"}))
         self.host.start_unit(UNIT, [str(self.program), *self.coordinator.arguments(file)], self.log, {"GOMAXPROCS": "2"}, restart=False)
         if self.has_users and self.host.name == min(self.cluster) and (command := self.coordinator.user_setup(self)):
             self.host.start_unit("coordinator-users", command, self.log.with_name("coordinator-users.log"), restart=False)
@@ -70,7 +68,7 @@ class Server:
 
     def _is_server(self, pid: int) -> bool:
         with suppress(OSError):
-            return Path(f"/proc/{pid}/comm").read_text(encoding="utf-8").strip() == self.coordinator.name
+            return Path(f"/proc/{pid}/comm").read_text().strip() == self.coordinator.name
         return False
 
     def wipe(self) -> None:
@@ -92,5 +90,5 @@ class Server:
 
     def elections(self) -> int:
         """Return how many elections this server has won so far."""
-        text = self.log.read_text(encoding="utf-8", errors="replace") if self.log.exists() else ""
+        text = self.log.read_text(errors="replace") if self.log.exists() else ""
         return text.count(self.coordinator.election_message)

@@ -3,8 +3,6 @@
 A module is imported only when a scenario uses its engine, so the libraries and programs of the other engines need not be installed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from tests.lab.engines.base import LabEngine

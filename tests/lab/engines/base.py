@@ -4,8 +4,6 @@ See postgres.py for an example. The rest of the lab is independent of the engine
 service, and never for witnesses.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum

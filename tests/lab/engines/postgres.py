@@ -1,7 +1,5 @@
 """Postgres in the lab. Data directories are copied from a template, and the client writes rows and probes every member."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Mapping, Sequence
@@ -75,7 +73,7 @@ class PostgresLab:
         directory.mkdir(exist_ok=True)
         conninfo = f"{_server(host).socket_dsn('plain')} options='-c synchronous_commit=local'"
         plan = Plan(str(directory), members={host.name: conninfo}, sample_s=LOCAL_SAMPLE_S)
-        (directory / "plan.json").write_text(json.dumps(asdict(plan)), encoding="utf-8")
+        (directory / "plan.json").write_text(json.dumps(asdict(plan)))
         command = [sys.executable, "-m", self.client_module, str(directory / "plan.json")]
         host.host.start_unit("sampler", command, host.directory / "sampler.log", environment)
 

@@ -5,8 +5,6 @@ and those of pgbench in the busy profile. It is kept in the cache, under a name 
 new one.
 """
 
-from __future__ import annotations
-
 import fcntl
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """Redis in the lab. The client adds elements to a set, with or without WAIT."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -33,7 +31,7 @@ class RedisLab:
     def prepare(self, host: LabHost, settings: Mapping[str, str | int]) -> None:
         data_dir(host).mkdir(parents=True)
         lines = {**SETTINGS, **({} if host.busy else QUICK_SETTINGS), **settings, "dir": data_dir(host), "unixsocket": _socket(host)}
-        config_file(host).write_text("".join(f"{name} {value}\n" for name, value in lines.items()), encoding="utf-8")
+        config_file(host).write_text("".join(f"{name} {value}\n" for name, value in lines.items()))
 
     def environment(self, host: LabHost) -> Mapping[str, str]:
         return {} if host.is_witness else {"DATA": str(data_dir(host)), "CONF": str(config_file(host)), "SOCKET": str(_socket(host))}

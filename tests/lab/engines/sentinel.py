@@ -4,8 +4,6 @@ Sentinel performs the failover, and quorate moves the VIP to the new master. A k
 return at once as an empty master, and its replicas would copy that.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
@@ -32,7 +30,7 @@ class SentinelLab(RedisLab):
         super().prepare(host, settings)
         self._master = self._master or host.address
         if host.address != self._master:
-            with config_file(host).open("a", encoding="utf-8") as lines:
+            with config_file(host).open("a") as lines:
                 lines.write(f"replicaof {self._master} {PORT}\n")
         configure_sentinel(host, self._master, DOWN_AFTER_MS)
 
@@ -56,7 +54,7 @@ def configure_sentinel(host: LabHost, master: str, down_after_ms: int) -> None:
     """Write the member's sentinel.conf, in which Sentinel also stores its state. `master` is the address of the initial master."""
     directory = _sentinel_dir(host)
     directory.mkdir()
-    (directory / "sentinel.conf").write_text(configuration(master, down_after_ms, directory), encoding="utf-8")
+    (directory / "sentinel.conf").write_text(configuration(master, down_after_ms, directory))
 
 
 def configuration(master: str, down_after_ms: int, directory: Path) -> str:

@@ -4,8 +4,6 @@ The agents start the Traefiks as their `program`, and the client sends requests 
 the VIP.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -75,10 +73,8 @@ class ServiceLab:
         directory = service_dir(host)
         directory.mkdir()
         (host.directory / "backend").mkdir()
-        (host.directory / "dynamic.yaml").write_text(DYNAMIC_CONFIG, encoding="utf-8")
-        (host.directory / "traefik.yaml").write_text(
-            STATIC_CONFIG.format(port=PORT, dynamic=host.directory / "dynamic.yaml"), encoding="utf-8"
-        )
+        (host.directory / "dynamic.yaml").write_text(DYNAMIC_CONFIG)
+        (host.directory / "traefik.yaml").write_text(STATIC_CONFIG.format(port=PORT, dynamic=host.directory / "dynamic.yaml"))
 
     def environment(self, host: LabHost) -> Mapping[str, str]:
         del host
@@ -124,7 +120,7 @@ class ServiceLab:
 
     def has_all_standbys(self, leader: LabHost, members: Sequence[LabHost]) -> bool:
         """Return whether the service runs on every member or, with `runs: leader`, on the leader only."""
-        runs_on_leader_only = yaml.safe_load(leader.config_file.read_text(encoding="utf-8"))["groups"][GROUP]["service"]["runs"] == "leader"
+        runs_on_leader_only = yaml.safe_load(leader.config_file.read_text())["groups"][GROUP]["service"]["runs"] == "leader"
         return all(host.is_running and bool(self.processes(host)) is (host is leader or not runs_on_leader_only) for host in members)
 
     def read_row_ids(self, leader: LabHost, timeout_s: float) -> frozenset[int] | None:  # noqa: ARG002

@@ -4,8 +4,6 @@ Each is a child of the lab's own cgroup, so the lab's limits also apply to its h
 lab remove those that a killed lab left behind.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import time
@@ -167,7 +165,7 @@ def own_cgroup(kind: str, controller: str) -> Path | None:
 
 
 def _mount_point(kind: str, controller: str) -> Path | None:
-    for line in Path("/proc/self/mountinfo").read_text(encoding="utf-8").splitlines():
+    for line in Path("/proc/self/mountinfo").read_text().splitlines():
         before, _, after = line.partition(" - ")
         fs_type, _, options = after.split(" ", 2)
         if fs_type == kind and (not controller or controller in options.split(",")):

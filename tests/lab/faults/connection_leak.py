@@ -3,8 +3,6 @@
 python -m tests.lab.faults.connection_leak DSN
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import sys

@@ -3,8 +3,6 @@
 The hosts inherit them, so a host finds its disk unchanged after a crash. They are in memory, so no real disk is filled.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os

@@ -1,7 +1,5 @@
 """A check plugin that misbehaves on request. `install` makes it available as each of TYPES, and adds two types that cannot be imported."""
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import os

@@ -6,8 +6,6 @@
 It imports only the standard library, and as little of that as possible.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import time

@@ -1,7 +1,5 @@
 """Faults of a whole host: frozen, CPUs busy, memory nearly full, or wall clock wrong. All of them can be undone."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -1,7 +1,5 @@
 """Executes the steps of a scenario. There is one function for each fault, one for quorate commands and one for scripts."""
 
-from __future__ import annotations
-
 import copy
 import shlex
 import signal

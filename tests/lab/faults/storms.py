@@ -3,8 +3,6 @@
 The members share one core meanwhile, so that a storm is equally severe on every machine and leaves the other cores to the measurement.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Collection, Iterable

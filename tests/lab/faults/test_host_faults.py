@@ -1,7 +1,5 @@
 """Each host fault has its effect: freezing, CPU and memory hogs, a full disk, and a moved clock."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import time

@@ -4,8 +4,6 @@ While a disk is stalled, fsync and uncached reads hang uninterruptibly, and the 
 private mount namespace, and their image files are unlinked, so the kernel frees everything when the lab exits.
 """
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterable, Mapping
 from pathlib import Path

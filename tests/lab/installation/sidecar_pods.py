@@ -4,8 +4,6 @@ Unlike real containers, they see the host's programs and files, and have no prob
 tests/lab/kubernetes runs the manifests of config/kubernetes, which have those.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 import shutil

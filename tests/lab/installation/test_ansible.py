@@ -1,7 +1,5 @@
 """Follows docs/ansible.md on three Debian hosts: creates a group, and takes one from release 0.5.0 to this checkout without a failover."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re
@@ -73,7 +71,7 @@ class Workstation:
     def play(self, *options: str, succeeds: bool = True) -> Run:
         """Run the playbook as verbosely as a user might, and assert that it shows no secret."""
         run = run_playbook(self.program, self.hosts, self.directory, "--diff", "-vvv", "--vault-password-file", "vault", *options)
-        (self.directory / "last.log").write_text(run.output, encoding="utf-8")
+        (self.directory / "last.log").write_text(run.output)
         assert (run.exit_code == 0) is succeeds, f"see {self.directory / 'last.log'}"
         assert not [secret for secret in self.secrets if secret in run.output]
         return run
@@ -90,9 +88,9 @@ class Workstation:
 
     def edit(self, old: str, new: str) -> None:
         file = self.directory / "etc/quorate.yaml"
-        text = file.read_text(encoding="utf-8")
+        text = file.read_text()
         assert old in text
-        file.write_text(text.replace(old, new), encoding="utf-8")
+        file.write_text(text.replace(old, new))
 
     def on_each(self, command: str) -> dict[str, str]:
         return {name: self.hosts.run_on(name, command) for name in THREE_HOSTS}

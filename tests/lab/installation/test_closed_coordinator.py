@@ -1,7 +1,5 @@
 """The coordinator of the manual admits only its installation, and an open one is closed under a write load."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

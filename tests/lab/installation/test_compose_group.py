@@ -1,7 +1,5 @@
 """Tests with real Docker that a Compose stack behaves as it did after `init --failover`."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

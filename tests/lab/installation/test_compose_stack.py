@@ -1,7 +1,5 @@
 """Follows docs/compose.md with real Docker: an existing stack is monitored, its Postgres becomes a group, and goes back again."""
 
-from __future__ import annotations
-
 import datetime as dt
 import json
 import shutil
@@ -50,7 +48,7 @@ class Stack:
 
     def notified(self, level: str) -> set[str]:
         """Return the subjects of the problems of this level that the webhook has received."""
-        lines = (self.directory / "pages").read_text(encoding="utf-8").splitlines()
+        lines = (self.directory / "pages").read_text().splitlines()
         notices = [notice for line in lines for notice in json.loads(line)["notices"] if notice["event"] == "check.changed"]
         return {notice["subject"] for notice in notices if notice["level"] == level and notice["stage"] != "over"}
 
@@ -66,7 +64,7 @@ class Stack:
         directory = self.directory / "tls"
         directory.mkdir(exist_ok=True)
         certificate.private_key_and_cert_chain_pem.write_to_path(directory / "shop.pem")
-        (directory / "tls.yaml").write_text("tls: {certificates: [{certFile: /tls/shop.pem, keyFile: /tls/shop.pem}]}", encoding="utf-8")
+        (directory / "tls.yaml").write_text("tls: {certificates: [{certFile: /tls/shop.pem, keyFile: /tls/shop.pem}]}")
 
 
 @pytest.fixture(scope="module")
@@ -108,7 +106,7 @@ def test_each_ordinary_outage_notifies_with_the_name_of_its_check(stack: Stack) 
     stack.write_certificate(days_left=60)
     stack.shell("mount -o remount,size=50% ../data; docker compose restart proxy; docker compose up -d --force-recreate worker")
     eventually(lambda: stack.statuses() == expected, 360, "all three are repaired")
-    (stack.directory / "pages").write_text("", encoding="utf-8")
+    (stack.directory / "pages").write_text("")
     stack.shell(f"docker compose kill {' '.join(SERVICES)}")
     eventually(lambda: stack.notified("bad") == set(SERVICES), 180, "each service has paged")
     stack.shell("docker compose up -d")
@@ -123,9 +121,9 @@ def test_database_is_adopted_fails_over_and_goes_back_with_every_row(stack: Stac
     stack.docker.host.start_unit("writer", ["bash", "-c", writer], rows)
 
     def assert_no_row_is_lost() -> None:
-        count = len(rows.read_text(encoding="utf-8").splitlines())
-        eventually(lambda: len(rows.read_text(encoding="utf-8").splitlines()) > count + 1, 180, "the client writes again")
-        acknowledged = dict(line.split("|") for line in rows.read_text(encoding="utf-8").splitlines())
+        count = len(rows.read_text().splitlines())
+        eventually(lambda: len(rows.read_text().splitlines()) > count + 1, 180, "the client writes again")
+        acknowledged = dict(line.split("|") for line in rows.read_text().splitlines())
         assert acknowledged.keys() <= set(stack.shell(f"{PSQL} 'TABLE orders'").split())
         assert stack.shell(f"{PSQL} 'SHOW max_connections' -c 'SHOW shop.region'").split() == ["150", "east"]
         times = [float(time) for time in acknowledged.values()]

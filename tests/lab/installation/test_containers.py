@@ -1,7 +1,5 @@
 """Tests docs/compose.md: the image builds, and compose.yaml starts and fails over."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Iterator
@@ -135,7 +133,7 @@ def test_the_rollout_example_deploys_a_good_version_and_rolls_a_bad_one_back(doc
         result = docker.try_shell(f"{setup}; {clients} & client=$!; trap 'kill $client' EXIT; {starts}wait ${{pids[@]}}")
         print(result.stdout, result.stderr)  # noqa: T201 - shown when the test has failed
         codes = [int((directory / f"{number}.code").read_text(encoding="ascii")) for number in range(len(images))]
-        return codes, set((directory / "answers").read_text(encoding="utf-8").splitlines()[:-1])
+        return codes, set((directory / "answers").read_text().splitlines()[:-1])
 
     try:
         docker.shell(f"{setup}; docker compose up -d")

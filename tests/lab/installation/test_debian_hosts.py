@@ -1,7 +1,5 @@
 """Runs the installation scripts of docs/install.md as written, on Debian 12 and 13 with a real systemd, and then operates those hosts."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

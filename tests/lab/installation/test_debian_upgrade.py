@@ -1,7 +1,5 @@
 """Upgrades the hosts of a group from Debian 12 to 13 with their real packages, as docs/maintenance.md says, under a write load."""
 
-from __future__ import annotations
-
 import hashlib
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """The README's two commands under the conditions that `.ci/run` does not try. They run in a clone of HEAD."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Runs the manual's procedures that rename and remove a group, on Debian hosts under a write load."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

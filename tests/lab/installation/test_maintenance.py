@@ -1,7 +1,5 @@
 """Runs the procedures of docs/maintenance.md as written, on Debian hosts under write load."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import sys

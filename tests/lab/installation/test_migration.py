@@ -1,7 +1,5 @@
 """Runs the manual's migration scripts as written, against real Patroni, repmgr, Sentinel and keepalived."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterator

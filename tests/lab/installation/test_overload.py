@@ -1,7 +1,5 @@
 """Query storms on Debian hosts with a real systemd and the shipped units."""
 
-from __future__ import annotations
-
 import os
 import time
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Does the routine work of docs/operations.md on Debian hosts, at the pace of a person. The hosts' pager judges it."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from pathlib import Path
@@ -31,7 +29,7 @@ WRITE_160_MIB_OF_WAL = "DO $$ BEGIN FOR i IN 1..10 LOOP PERFORM pg_logical_emit_
 
 def advice_in_status(hosts: DebianHosts) -> set[str]:
     """Return every cause and action that the witness has shown. Most last too briefly for a notification."""
-    documents = [json.loads(line) for line in (hosts.shared_dir / "statuses").read_text(encoding="utf-8").split("\n")[:-1]]
+    documents = [json.loads(line) for line in (hosts.shared_dir / "statuses").read_text().split("\n")[:-1]]
     verdicts = [group["verdict"] for document in documents for group in document["groups"]]
     steps = {f"{each['why']}. {step['words']}: {step['command']}" for each in verdicts for step in (each["step"], each["alternative"])}
     return steps | {check["sentence"] for document in documents for node in document["others"] for check in node["checks"]}

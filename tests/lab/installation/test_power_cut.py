@@ -1,7 +1,5 @@
 """Cuts the power of three Debian hosts, and lets something that they need at boot arrive late."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Installs quorate into an empty environment outside the checkout, with pip, pipx and uv, from the wheel and from git."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

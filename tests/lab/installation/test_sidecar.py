@@ -3,8 +3,6 @@
 A program that the sidecar calls runs in the database's container, and no process outlives the one that started it.
 """
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tests what the kubelet does to a pod, with real agents and the scripts of config/container."""
 
-from __future__ import annotations
-
 import signal
 
 import pytest

@@ -1,7 +1,5 @@
 """Follows docs/compose.md on a real Swarm of two hosts."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import sys

@@ -1,7 +1,5 @@
 """Follows docs/compose.md on a real Swarm of three hosts, each with a client that writes."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Follows docs/tutorial.md on three Debian hosts with a real systemd."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from pathlib import Path
@@ -22,7 +20,7 @@ HAS_NO_FINDINGS = "python3 -c 'import json, sys; sys.exit(json.load(sys.stdin)[\
 
 def follow(hosts: DebianHosts, heading: str, coordinator: str = "etcd") -> None:
     """Run the scripts of one section, each where its first line says."""
-    page = (ROOT / "docs/tutorial.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/tutorial.md").read_text()
     if coordinator == "consul":
         page = page.replace("--etcd-config /etc/quorate/etcd", "--consul-config /etc/quorate/consul.hcl")
     section = page.partition(f"\n## {heading}\n")[2].partition("\n## ")[0]

@@ -1,7 +1,5 @@
 """Runs the manual's upgrades of Postgres and quorate as written, on Debian 13 hosts that still have Debian 12's Postgres 15."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

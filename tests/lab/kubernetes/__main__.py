@@ -1,7 +1,5 @@
 """`python -m tests.lab.kubernetes [COMMAND...]` starts an empty cluster, and runs a command or a shell in which kubectl reaches it."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

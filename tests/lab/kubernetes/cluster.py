@@ -8,8 +8,6 @@ The calling thread is in that namespace meanwhile, and reaches the nodes (192.0.
 (203.0.113.0/24). A volume can be attached to any node, as a cloud's can. Not modelled: NetworkPolicy, and a boot ID for each node.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

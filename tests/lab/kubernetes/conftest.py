@@ -1,7 +1,5 @@
 """Adds the pods' logs to the report of a failed test."""
 
-from __future__ import annotations
-
 from collections.abc import Generator
 
 import pytest

@@ -3,8 +3,6 @@
 Unlike in a real cluster, there is one API server, and CoreDNS runs beside it instead of in pods, so the loss of a node affects neither.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.lab.kubernetes.shell import Daemon

@@ -1,7 +1,5 @@
 """The shipped manifests in a cluster, installed as docs/kubernetes.md says, and what their agents report."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import os

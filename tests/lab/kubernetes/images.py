@@ -9,8 +9,6 @@ the machine's HAProxy. All have a shell and Debian's tools, which etcd's real im
 volume, a working directory or, apart from pause and quorate, a user or an entry point.
 """
 
-from __future__ import annotations
-
 import fcntl
 import hashlib
 import json

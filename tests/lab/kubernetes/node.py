@@ -4,8 +4,6 @@ The kernel removes a node's mounts and namespaces with its first process. Its cg
 test can remove those of a killed one.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

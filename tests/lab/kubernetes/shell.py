@@ -1,7 +1,5 @@
 """Runs the programs of the cluster."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests config/kubernetes/application.yaml under real kubelets: one pod runs the application, and the Service follows it."""
 
-from __future__ import annotations
-
 import http.client
 import os
 import signal

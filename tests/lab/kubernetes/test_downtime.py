@@ -1,7 +1,5 @@
 """No acknowledged row is lost in the events of a cluster's life, on either coordinator. With `-s`, pytest shows each downtime."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import os

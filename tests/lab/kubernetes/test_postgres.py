@@ -1,7 +1,5 @@
 """Tests what docs/kubernetes.md says about the default manifests and HAProxy, under real kubelets."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """An application that writes to Postgres through a Service, and remembers what was acknowledged."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections import Counter

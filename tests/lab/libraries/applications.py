@@ -4,8 +4,6 @@ An application prints one line for each result, with these fields between tabs: 
 number of the request, and the error. A name with a colon is a client that stores nothing, such as a listener.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 import sys

@@ -1,7 +1,5 @@
 """Stock BullMQ and Celery, with the manual's snippets and a backlog, lose no job in faults of Redis and Postgres, with default settings."""
 
-from __future__ import annotations
-
 import json
 import re
 import time

@@ -3,8 +3,6 @@
 `pytest -s` prints what each one saw. With QUORATE_TIMED=1, every client of the VIP must react within 2 s of the promotion.
 """
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Runs a real Prometheus with the shipped rules on the observer's host, and records when each critical alert fires."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Mapping, Sequence
@@ -44,7 +42,7 @@ class AlertRecorder:
             "rule_files": [str(RULES)],
             "scrape_configs": [{"job_name": "quorate", "static_configs": [{"targets": list(self._targets)}]}],
         }
-        (self._directory / "prometheus.yml").write_text(json.dumps(config), encoding="utf-8")  # JSON is YAML, too
+        (self._directory / "prometheus.yml").write_text(json.dumps(config))  # JSON is YAML, too
         paths = {"config.file": self._directory / "prometheus.yml", "storage.tsdb.path": self._directory / "data"}
         command = [str(binary), "--web.listen-address=127.0.0.1:9090", *(f"--{option}={path}" for option, path in paths.items())]
         self._host.start_unit("prometheus", command, self._directory / "log")

@@ -6,8 +6,6 @@ It runs on the observer's host, and tries the next server when one does not resp
 measures.py can read it: `took MEMBER SENT ANSWERED`, and `ended MEMBER AT` when the response changes or there is none.
 """
 
-from __future__ import annotations
-
 import sys
 import time
 from collections import deque
@@ -27,12 +25,12 @@ def main() -> int:
     member_by_address = {address: member for member, _, address in (pair.partition("=") for pair in members)}
     server_queue = deque(servers.split(","))
     previous: str | None = None
-    with Path(file).open("a", encoding="utf-8", buffering=1) as samples:
+    with Path(file).open("a", buffering=1) as samples:
         while True:
             sent_ns = now_ns()
             try:
                 records = answers(server_queue[0], int(port), name, "A", TIMEOUT_S)
-            except (dns.exception.DNSException, OSError):
+            except dns.exception.DNSException, OSError:
                 records = {}
                 server_queue.rotate(-1)
             member = member_by_address.get(next(iter(records))) if len(records) == 1 else None

@@ -6,8 +6,6 @@ scheduled. A busy machine therefore widens the bounds, and the tolerance stays t
 bound begins with the signal, because the client's open connection does not notice that new ones are refused.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise

@@ -6,8 +6,6 @@ It allows `timeout_s` to connect and as long for the response. Status 200 counts
 postgres_client.py.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import select
@@ -39,7 +37,7 @@ class HttpClient:
 
     def __init__(self, plan: Plan) -> None:
         self._plan = plan
-        self._files = {name: (Path(plan.folder) / name).open("a", encoding="utf-8") for name in ("ledger", "samples", "notes")}
+        self._files = {name: (Path(plan.folder) / name).open("a") for name in ("ledger", "samples", "notes")}
         self._last_outcome = ""
         self._target_index = 0
 
@@ -72,7 +70,7 @@ class HttpClient:
 def main() -> int:
     os.nice(NICE)
     use_realtime_priority()
-    HttpClient(Plan(**json.loads(Path(sys.argv[1]).read_text(encoding="utf-8")))).run()
+    HttpClient(Plan(**json.loads(Path(sys.argv[1]).read_text()))).run()
     return 0
 
 

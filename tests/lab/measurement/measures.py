@@ -5,8 +5,6 @@ time apart, so a member counts as writable only for the proven time: from the re
 last accepted write.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_right
 from collections.abc import Iterable, Mapping, Sequence
@@ -101,7 +99,7 @@ def read_samples(text: str) -> Samples:
 
 def read_sample_files(files: Iterable[Path]) -> Samples:
     """Parse and combine the output of several samplers. Missing files are ignored."""
-    texts = [file.read_text(encoding="utf-8") for file in files if file.exists()]
+    texts = [file.read_text() for file in files if file.exists()]
     return read_samples("".join(text[: text.rfind("\n") + 1] for text in texts))
 
 

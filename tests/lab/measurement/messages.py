@@ -1,7 +1,5 @@
 """Compares the notifications about a group with what its client had. Times are CLOCK_BOOTTIME in seconds."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

@@ -15,8 +15,6 @@ It prints one JSON line for each of these events:
 Every line has a CLOCK_BOOTTIME timestamp in nanoseconds. The observer loads no library, and writes only its probe key.
 """
 
-from __future__ import annotations
-
 import http.client
 import json
 import socket
@@ -196,7 +194,7 @@ def forward_request(coordinator: Coordinator, request: dict[str, object]) -> Non
 
 
 def main() -> int:
-    plan = Plan(**json.loads(Path(sys.argv[1]).read_text(encoding="utf-8")))
+    plan = Plan(**json.loads(Path(sys.argv[1]).read_text()))
     coordinator = COORDINATORS[plan.coordinator]
     leader = SentinelWatch(plan.servers) if plan.sentinels else LeaseWatch(coordinator, list(plan.servers.values()))
     for target in (leader.run, CoordinatorWatch(coordinator, plan.servers).run):

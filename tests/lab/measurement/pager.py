@@ -3,8 +3,6 @@
 python -m tests.lab.measurement.pager ADDRESS FILE        # a unit; runs until it is killed
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from dataclasses import asdict, dataclass, field
@@ -36,7 +34,7 @@ class Notification:
 
 
 def read_notifications(file: Path) -> list[Notification]:
-    text = file.read_text(encoding="utf-8") if file.exists() else ""
+    text = file.read_text() if file.exists() else ""
     return [Notification(**json.loads(line)) for line in text[: text.rfind("\n") + 1].splitlines()]
 
 
@@ -66,7 +64,7 @@ class Receiver(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         notification = from_alertmanager(body) if "alerts" in body else from_agent(body)
-        with Path(sys.argv[2]).open("a", encoding="utf-8") as file:
+        with Path(sys.argv[2]).open("a") as file:
             file.write(json.dumps(asdict(notification)) + "\n")
         self.send_response(HTTPStatus.NO_CONTENT)
         self.end_headers()

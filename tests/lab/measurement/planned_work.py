@@ -1,7 +1,5 @@
 """The rule for every procedure of the manual: it sends no critical message, and no advice that would do harm."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 

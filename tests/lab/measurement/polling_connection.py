@@ -4,8 +4,6 @@ It uses libpq's asynchronous calls without psycopg's layers, so a query costs a 
 retries.
 """
 
-from __future__ import annotations
-
 import contextlib
 import enum
 import select

@@ -14,8 +14,6 @@ its own delays (`blind_s`). Everything is flushed to files at once, so killing i
   `late NANOSECONDS AT` for a round that started late.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import select
@@ -183,7 +181,7 @@ class Client:
 
     def __init__(self, plan: Plan) -> None:
         directory = Path(plan.folder)
-        self._files = [(directory / name).open("a", encoding="utf-8") for name in ("ledger", "samples", "notes")]
+        self._files = [(directory / name).open("a") for name in ("ledger", "samples", "notes")]
         ledger, samples, notes = self._files
         self.writer = Writer(plan, ledger, notes) if plan.targets else None
         self.sampler = Sampler(plan, samples)
@@ -235,7 +233,7 @@ def _is_ready(connection: PollingConnection, ready: set[int]) -> bool:
 
 
 def main() -> int:
-    plan = Plan(**json.loads(Path(sys.argv[1]).read_text(encoding="utf-8")))
+    plan = Plan(**json.loads(Path(sys.argv[1]).read_text()))
     os.nice(NICE)
     if plan.targets:  # a local sampler on a member gets no real-time priority
         use_realtime_priority()

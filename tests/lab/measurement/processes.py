@@ -1,7 +1,5 @@
 """The lab's handles for its two helper processes: the observer, which watches the lease and the coordinator, and the client."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
@@ -25,7 +23,7 @@ EXIT_TIMEOUT_S = 5.0
 
 def _start(host: Host, module: str, directory: Path, plan: object) -> subprocess.Popen[bytes]:
     directory.mkdir(exist_ok=True)
-    (directory / "plan.json").write_text(json.dumps(plan), encoding="utf-8")
+    (directory / "plan.json").write_text(json.dumps(plan))
     with (directory / "log").open("ab") as log:
         command = [sys.executable, "-m", module, str(directory / "plan.json")]
         environment = {**os.environ, "PYTHONPATH": str(ROOT)}
@@ -186,7 +184,7 @@ class Client:
 
     def _read(self, name: str, parse: Callable[[str], Any], default: Any) -> Any:
         file = self.directory / name
-        return parse(file.read_text(encoding="utf-8")) if file.exists() else default
+        return parse(file.read_text()) if file.exists() else default
 
 
 def _read_notes(text: str) -> list[TimelineEntry]:

@@ -1,7 +1,5 @@
 """Compares what the agents say about an outage with how it ends. Times are CLOCK_BOOTTIME in seconds."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

@@ -7,8 +7,6 @@
 - The sampler keeps a connection to each member's own address. A member is writable if it accepts an INCR, regardless of replicas.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os
@@ -60,7 +58,7 @@ class Client:
 
     def __init__(self, plan: Plan) -> None:
         self._plan = plan
-        self._files = {name: (Path(plan.folder) / name).open("a", encoding="utf-8", buffering=1) for name in ("ledger", "samples", "notes")}
+        self._files = {name: (Path(plan.folder) / name).open("a", buffering=1) for name in ("ledger", "samples", "notes")}
         self._last_note = ""
         self._first_member = next(iter(plan.members), "")
 
@@ -147,7 +145,7 @@ class Client:
 def main() -> int:
     os.nice(NICE)
     use_realtime_priority()
-    asyncio.run(Client(Plan(**json.loads(Path(sys.argv[1]).read_text(encoding="utf-8")))).run())
+    asyncio.run(Client(Plan(**json.loads(Path(sys.argv[1]).read_text()))).run())
     return 0
 
 

@@ -5,8 +5,6 @@ python -m tests.lab.measurement.redis_load THOUSANDS ADDRESS     # that many tho
 python -m tests.lab.measurement.redis_load storm N ADDRESS...    # N clients whose scripts take 10 ms and write, until it is killed
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os

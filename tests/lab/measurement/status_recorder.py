@@ -3,8 +3,6 @@
 An operator who is paged relies on the status page, so it must be accurate.
 """
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Iterable, Mapping

@@ -6,8 +6,6 @@ Each line is a JSON object with the `sync_set` of the lease record, the members 
 and whether the two agree (`is_protected`). Members are identified by address, because their `application_name` depends on the version.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import time
@@ -30,7 +28,7 @@ def _read_sync_set(coordinator: Coordinator, connection: Connection) -> list[str
 
 
 def main() -> None:
-    nodes = yaml.safe_load(Path(os.environ["QUORATE_CONFIG"]).read_text(encoding="utf-8"))["nodes"]
+    nodes = yaml.safe_load(Path(os.environ["QUORATE_CONFIG"]).read_text())["nodes"]
     names = {node["address"]: name for name, node in nodes.items()}
     server = local_server()
     with psycopg.connect(autocommit=True, connect_timeout=TIMEOUT_S) as postgres:

@@ -1,7 +1,5 @@
 """The DNS sampler records to which member a real name server points, and when the server stops responding."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A wrong figure fails the comparison, and a client that was slow itself does not."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.lab.measurement.downtime import Period, client_gaps, compare, with_smart_shutdowns

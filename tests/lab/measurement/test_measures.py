@@ -1,7 +1,5 @@
 """The figures of a run are computed correctly from the ledger and the samples."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.lab.measurement import measures

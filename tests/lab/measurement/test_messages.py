@@ -1,7 +1,5 @@
 """Tests the comparison of notifications with recorded outages."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.lab.measurement.downtime import Gap

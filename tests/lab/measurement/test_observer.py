@@ -1,7 +1,5 @@
 """The observer dates an outage of the coordinator correctly, tested against a server that stops responding."""
 
-from __future__ import annotations
-
 import json
 import socket
 import threading

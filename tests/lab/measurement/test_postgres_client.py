@@ -1,7 +1,5 @@
 """The client's ledger and sampler detect a lost row, a second writer, and the sampler's own delays."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """The judge of the agents' statements finds a late promise and a false obstacle, and nothing else."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.lab.measurement.downtime import Gap

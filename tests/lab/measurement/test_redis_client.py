@@ -1,7 +1,5 @@
 """The Redis client detects failures: it does not acknowledge a write that no replica has, and it sees a second master."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys
@@ -28,7 +26,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.extended]
 def client(plan: Plan) -> Iterator[None]:
     """Run the client as the lab does, and stop it by closing its standard input."""
     file = Path(plan.folder) / "plan.json"
-    file.write_text(json.dumps(asdict(plan)), encoding="utf-8")
+    file.write_text(json.dumps(asdict(plan)))
     with subprocess.Popen([sys.executable, "-m", redis_client.__name__, str(file)], stdin=subprocess.PIPE) as process:
         yield
         assert process.stdin is not None

@@ -1,7 +1,5 @@
 """The outage that the agents reported is computed correctly from their status samples."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.lab.measurement.status_recorder import StatusSample, reported_outage_s

@@ -5,8 +5,6 @@
 It uses the format of the client's sampler, so that measures.py can read it: `took NAME SENT ANSWERED` and `ended NAME AT`.
 """
 
-from __future__ import annotations
-
 import sys
 import time
 from pathlib import Path
@@ -20,7 +18,7 @@ INTERVAL_S = 0.01
 def main() -> int:
     _, name, address, file = sys.argv
     had_vip = False
-    with Path(file).open("a", encoding="utf-8", buffering=1) as samples:
+    with Path(file).open("a", buffering=1) as samples:
         samples.write(f"ended {name} {now_ns()}\n")  # the host may have had the VIP when it lost power
         while True:
             sampled_ns = now_ns()

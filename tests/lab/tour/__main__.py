@@ -3,8 +3,6 @@
 The exit code is 0 if every expectation is met, 1 if one is not, 70 if the tour cannot run here, and 130 if it is interrupted.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import os

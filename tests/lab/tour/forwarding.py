@@ -1,7 +1,5 @@
 """Makes a port in the lab reachable on this machine's loopback interface."""
 
-from __future__ import annotations
-
 import contextlib
 import select
 import socket

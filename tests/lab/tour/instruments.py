@@ -1,7 +1,5 @@
 """Measures the tour from outside the stack: a customer who places orders, and samplers of which members accept writes or have the VIP."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager

@@ -6,8 +6,6 @@ The servers are real, but have no network latency. The clusters have no kubelets
 a webhook that accepts every message.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import shutil

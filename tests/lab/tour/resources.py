@@ -1,7 +1,5 @@
 """The memory and CPU time of quorate's own processes on one host."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from pathlib import Path

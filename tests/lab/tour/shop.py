@@ -1,7 +1,5 @@
 """The tour's application. `POST /orders/ID` stores an order in Postgres and in Redis, each through its VIP. It knows nothing of quorate."""
 
-from __future__ import annotations
-
 import queue
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -54,7 +52,7 @@ class Handler(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         try:
             self.server.store(int(self.path.removeprefix("/orders/")))
-        except (psycopg.Error, redis.RedisError):
+        except psycopg.Error, redis.RedisError:
             self._reply(HTTPStatus.SERVICE_UNAVAILABLE)
         else:
             self._reply(HTTPStatus.OK)

@@ -1,7 +1,5 @@
 """Installs config/examples/full-stack, unchanged, on three Debian hosts with a real systemd, and reads the agents' status."""
 
-from __future__ import annotations
-
 import json
 import secrets
 import shutil

@@ -1,7 +1,5 @@
 """The five steps of the tour. Each begins and ends with a healthy stack, and says what it does and what quorate did."""
 
-from __future__ import annotations
-
 import json
 import textwrap
 import time

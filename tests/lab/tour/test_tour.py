@@ -1,7 +1,5 @@
 """Runs the tour as the README says, but without its limits on durations."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Directed schedules in which the group adopts a primary that was serving clients before any agent started."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Directed schedules in which commits stop waiting for the synchronous standby, although the agent has not released them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from tests.simulator.directed.scenario import Scenario, Script

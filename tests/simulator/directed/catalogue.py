@@ -5,8 +5,6 @@ still hits the critical moment when the rules' timeouts change. The unmodified a
 which its rule matters.
 """
 
-from __future__ import annotations
-
 import gc
 
 from tests.simulator import run

@@ -1,7 +1,5 @@
 """Directed schedules that put acknowledged writes at risk."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial

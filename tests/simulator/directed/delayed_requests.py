@@ -3,8 +3,6 @@
 Consul can execute a request minutes after it was sent, if the server or its machine hung in between. Random runs rarely produce this.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Directed schedules of votes and failsafe acknowledgements."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.decision.group import Durability

@@ -1,7 +1,5 @@
 """Directed schedules of fencing and forced takeovers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Directed schedules in which a prepared Postgres switchover is disturbed, or a standby outside the sync set is ahead at a crash."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.decision.view import IntentKind

@@ -1,7 +1,5 @@
 """Directed schedules for Redis in `sync`, whose replies are held until the synchronous standby has the writes before them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 from typing import cast

@@ -1,7 +1,5 @@
 """Directed schedules of the lease: its timeouts, writes in flight, a lost key and a restored store."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Directed schedules in which a failover may lose acknowledged writes: in `async`, or because commits do not wait for the sync set."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.decision.group import Durability

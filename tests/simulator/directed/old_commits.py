@@ -1,7 +1,5 @@
 """Directed schedules in which a member is within max_lag in `async`, and may lack commits that are much older than the failure."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Directed schedules in which an operator runs `failover`, `recover` or `reinit`, at the right moment or at the worst one."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """Directed schedules in which a paused group's primary must keep running."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.decision.view import IntentKind

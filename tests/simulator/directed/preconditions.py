@@ -1,7 +1,5 @@
 """Directed schedules in which preconditions fail. They choose among the candidates, and only wrong results prevent a failover."""
 
-from __future__ import annotations
-
 from agent.decision.findings import LOGGED_TABLES
 from agent.decision.group import Durability
 from agent.decision.operator.order import OrderKind

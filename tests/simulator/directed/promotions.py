@@ -1,7 +1,5 @@
 """Directed schedules in which a new leader fails to promote. A member with every write must then lead, and no write may be lost."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from actions.base import ActionError

@@ -1,7 +1,5 @@
 """Directed schedules of operator actions: rolling configuration changes, and pauses."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.decision.group import Durability

@@ -1,7 +1,5 @@
 """Directed schedules in which Consul and a member's data are lost together, so that a recovery cannot rely on either."""
 
-from __future__ import annotations
-
 from agent.decision.election.candidate import with_only_candidate
 from agent.decision.operator.order import OrderKind, OrderRequest
 from tests.simulator.directed.scenario import Scenario, Script

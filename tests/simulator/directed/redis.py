@@ -1,7 +1,5 @@
 """Directed schedules in which a Redis primary stops while its files have writes that the replicas lack."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Directed schedules in which a Redis primary is demoted, or fails while one replica alone has its last writes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """Directed schedules of agent restarts: the deadline adopted from the watchdog, and the state kept on disk."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.decision.lease import Terms

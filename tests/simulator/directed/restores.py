@@ -1,7 +1,5 @@
 """Directed schedules in which a member's data is put back to an earlier state."""
 
-from __future__ import annotations
-
 from agent.decision.group import Durability, OnCrash
 from agent.decision.operator.order import OrderKind, OrderRequest
 from agent.decision.view import IntentKind

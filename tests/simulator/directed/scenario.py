@@ -4,8 +4,6 @@ A schedule's script is a generator that runs alongside the world. It yields a de
 between the waits.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from random import Random

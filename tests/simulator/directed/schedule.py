@@ -1,7 +1,5 @@
 """The definition of a directed schedule, and its worlds, which have no random faults and only the watchdog as a fence."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from random import Random

@@ -1,7 +1,5 @@
 """Directed schedules of planned stops. A switchover or a reboot must lose no write, and a reboot must take no longer than a switchover."""
 
-from __future__ import annotations
-
 from agent.decision.group import Durability
 from agent.decision.view import IntentKind, ServiceState
 from tests.simulator.directed.scenario import Scenario, Script

@@ -1,7 +1,5 @@
 """Directed schedules for groups in three sites with one Consul, and in two sites with one each."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

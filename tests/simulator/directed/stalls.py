@@ -1,7 +1,5 @@
 """Directed schedules of a busy server: disks that stall, a checkpoint that takes long, and disturbances that must cause no failover."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.decision.group import OnCrash

@@ -1,7 +1,5 @@
 """Directed schedules for strict mode (`sync_timeout: never`), delayed standbys and `nosync`."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.decision.group import Durability

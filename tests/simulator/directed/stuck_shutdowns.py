@@ -1,7 +1,5 @@
 """Directed schedules of a shutdown that the agent did not request, and that does not end by itself."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from agent.decision.group import Durability

@@ -1,7 +1,5 @@
 """Directed schedules in which a primary reaches its deadline although nothing has failed, and is suspended."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Mutants of the rules that empty the sync set when commits do not wait for it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.decision import records

@@ -8,8 +8,6 @@ The mutants run with voters that vote early, as those of version 0.2.0 do during
 would hide the absence of several.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import nullcontext
 from dataclasses import dataclass

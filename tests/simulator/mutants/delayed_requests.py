@@ -1,7 +1,5 @@
 """Mutants of the protections against delayed requests and lost state."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.coordination.reading import SeenHeartbeat

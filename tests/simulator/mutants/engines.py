@@ -1,7 +1,5 @@
 """Mutants of the Redis and service engines: sealing, data loss on restart, and when an instance may become active."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import cast
 

@@ -1,7 +1,5 @@
 """Mutants of votes and failsafe acknowledgements: their mutual exclusion, counting and persistence."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.decision import failsafe

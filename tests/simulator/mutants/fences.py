@@ -1,7 +1,5 @@
 """Mutants of fencing: the watchdog, port filter, VIP, seal and pause, and the permission check before each step."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import replace

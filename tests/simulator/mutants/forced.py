@@ -1,7 +1,5 @@
 """Mutants of forced takeovers: pending fencing waits, fencing confirmations and the veto."""
 
-from __future__ import annotations
-
 from agent.decision import records
 from agent.decision.context import Context
 from agent.decision.lease import LeaseRecord, LeaseState

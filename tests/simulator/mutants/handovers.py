@@ -1,7 +1,5 @@
 """Mutants of the rules that shorten the change of a Postgres leader."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from actions.base import Guard

@@ -1,7 +1,5 @@
 """Mutants of the rules that say which Redis has every write whose reply was held."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.decision import command_builders, conditions, suspension

@@ -1,7 +1,5 @@
 """Mutants of the lease: its dating and expiry, the conditions of its transactions, and the contents of its record."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.coordination.coordinator import Snapshot

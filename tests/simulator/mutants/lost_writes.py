@@ -1,7 +1,5 @@
 """Mutants of the rules for acknowledged writes that a failover may lose: their limits in `sync`, and the member that keeps them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.decision import records, stuck_shutdown

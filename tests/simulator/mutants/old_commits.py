@@ -1,7 +1,5 @@
 """Mutants of the rules that limit in time what a failover can lose in `async`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

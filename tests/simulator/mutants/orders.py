@@ -1,7 +1,5 @@
 """Mutants of the rules for `failover`, `recover` and `reinit`, and for a primary that outlives its coordinator's data."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Patches parts of the agent in this process and restores them. Mutants are built from these patches; nothing else may use them."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager

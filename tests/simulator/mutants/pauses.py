@@ -1,7 +1,5 @@
 """Mutants of the rules that keep a paused group's primary running."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.decision import command_builders, conditions, safeguards

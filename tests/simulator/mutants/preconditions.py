@@ -1,7 +1,5 @@
 """Mutants of the rules that use the results of the preconditions."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Mutants of the rules for passing the lease on after a failed promotion."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.decision import command_builders, conditions, safeguards

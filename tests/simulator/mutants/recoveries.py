@@ -1,7 +1,5 @@
 """Mutants of the rules by which a recovery neither loses data unannounced nor repeats a timeline."""
 
-from __future__ import annotations
-
 from agent.decision import conditions
 from agent.decision.context import Context
 from agent.decision.lease import LeaseRecord

@@ -1,7 +1,5 @@
 """Mutants of an agent's assumptions after a restart."""
 
-from __future__ import annotations
-
 from agent.decision import command_builders, conditions, records
 from agent.decision.context import Context
 from agent.decision.election import succession

@@ -1,7 +1,5 @@
 """Mutants of the rules that keep restored data from being promoted, or from being discarded."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.decision import resume, safeguards

@@ -3,8 +3,6 @@
 A surviving mutant means that the simulator lacks a fault or an invariant.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable, Sequence
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Mutants of eligibility: the sync set, timelines, bootstrap and persistent state."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.decision import command_builders, records, rules

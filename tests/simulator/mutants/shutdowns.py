@@ -1,7 +1,5 @@
 """Mutants of the rules for a host that shuts down."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.decision import records, safeguards, shutdown

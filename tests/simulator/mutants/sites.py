@@ -1,7 +1,5 @@
 """Mutants of the rules for groups that span sites."""
 
-from __future__ import annotations
-
 from collections.abc import Container
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Mutants of the rules for stalled disks, long checkpoints and harmless disturbances."""
 
-from __future__ import annotations
-
 from agent.decision import conditions, records
 from agent.decision.context import Context
 from agent.decision.election import votes

@@ -1,7 +1,5 @@
 """Mutants of the rules for strict mode, delayed standbys and `nosync`."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.decision.context import Context

@@ -1,7 +1,5 @@
 """Mutants of the rules for a shutdown that the agent did not request."""
 
-from __future__ import annotations
-
 from agent.decision import stuck_shutdown
 from agent.decision.replication import durability
 from tests.simulator.mutants.mutant import mutant

@@ -1,7 +1,5 @@
 """Mutants of the rules that suspend a primary at its deadline, and that continue or kill it."""
 
-from __future__ import annotations
-
 from agent.decision import safeguards, suspension
 from agent.decision.context import Context
 from agent.decision.election import votes

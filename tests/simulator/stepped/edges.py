@@ -5,8 +5,6 @@ promotion, and saving a vote, a takeover or a failsafe acknowledgement. Everythi
 and all time comes from the host.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import replace

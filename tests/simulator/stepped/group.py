@@ -5,8 +5,6 @@ through the fault, which delays one message, one host's agent or one host's link
 every state, and at each commit and promotion.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import NamedTuple, cast

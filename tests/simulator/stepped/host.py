@@ -1,4 +1,3 @@
-# ruff: noqa: SLF001 - a GroupLoop's own loops are not started here, so their work is done from outside
 """A host as a state machine that advances one step at a time.
 
 It contains the agent's real control loop, executors and failsafe voter. Whatever they await stays pending until the explorer chooses it as
@@ -8,8 +7,6 @@ Everything outside the agent is a plain value: the disk, the watchdog and the se
 affect the agent's future behaviour, including suspended coroutines, with times relative to now. It must never omit any of that, because two
 states with the same key are treated as one.
 """
-
-from __future__ import annotations
 
 import asyncio
 import contextlib

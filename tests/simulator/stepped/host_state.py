@@ -1,7 +1,5 @@
 """The plain values that make up a stepped host, on which both its I/O (edges.py) and its steps (host.py) work."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass

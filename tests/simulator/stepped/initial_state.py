@@ -4,8 +4,6 @@ The leader's clock is as slow, and the others' as fast, as is supported. The tic
 takeover_wait lacks either fence_budget or the allowance for clock drift, a takeover comes one tick too early.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from agent.coordination.coordinator import Snapshot

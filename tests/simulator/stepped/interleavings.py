@@ -7,8 +7,6 @@ A partial search must never be reported as exhaustive. `is_complete` shows wheth
 every schedule was followed.
 """
 
-from __future__ import annotations
-
 import contextlib
 import time
 from array import array

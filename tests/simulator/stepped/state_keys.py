@@ -5,8 +5,6 @@ as messages and since when a state has lasted, are omitted; everything else is i
 local variables of each of its frames.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Coroutine, Mapping
 from dataclasses import fields, is_dataclass

@@ -4,8 +4,6 @@ Each step of a host is executed once and cached, because the same step from the 
 rebuilt from its last idle snapshot and the steps since. Host objects that are already in a state are cached for its next step.
 """
 
-from __future__ import annotations
-
 import gc
 from collections.abc import Iterator
 from dataclasses import dataclass, field

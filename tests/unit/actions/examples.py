@@ -1,7 +1,5 @@
 """Values that the unit tests of the actions share."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

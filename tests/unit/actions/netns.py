@@ -1,7 +1,5 @@
 """A veth pair in a private network namespace, so that an address on one interface is reachable from the other."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Consul as client routing uses it, with faults that a real one cannot produce on demand."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from pathlib import Path
@@ -33,11 +31,11 @@ def client(*urls: str, timeout_s=WAIT_LIMIT_S, accepts_filtered=False, **options
 @pytest.mark.parametrize("line", WRITES)
 async def test_write_whose_response_is_lost_is_sent_once_and_has_the_current_token(tmp_path: Path, line: str) -> None:
     token = tmp_path / "token"
-    token.write_text("first\n", encoding="utf-8")
+    token.write_text("first\n")
     async with scripted_server(Reply(body='{"Results": null}'), DISCONNECT) as first, scripted_server(Reply()) as second:
         consul = client(first.url, second.url, token_file=str(token))
         await WRITES[line](consul)
-        token.write_text("second\n", encoding="utf-8")
+        token.write_text("second\n")
         with pytest.raises(ActionError):
             await WRITES[line](consul)
     assert (first.requests, second.requests) == ([line, line], [])

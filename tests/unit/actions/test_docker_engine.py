@@ -3,8 +3,6 @@
 tests/integration/failover/test_service_container.py uses a real engine.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import hashlib
@@ -83,7 +81,7 @@ async def test_inspect_parses_an_existing_and_a_missing_container() -> None:
 
 @pytest.mark.parametrize("config", ['{"auths": {"registry.example.test": {"auth": ""}}}', '{"auths": {"a": 1}}', '{"proxies": []}', "[]"])
 async def test_kill_ignores_registry_settings_that_the_sdk_rejects(config: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    (tmp_path / "config.json").write_text(config, encoding="utf-8")
+    (tmp_path / "config.json").write_text(config)
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
     async with answering(http(204, "")) as port:
         assert await DockerEngine(f"tcp://127.0.0.1:{port}", 20.0).kill("job") == "Docker killed job"

@@ -1,7 +1,5 @@
 """The environment and the guard of a hook. How commands are run is tested in test_command.py."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests against the real kernel, in a private network namespace. The rules are read back with `nft`."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Iterator
 from ipaddress import ip_address

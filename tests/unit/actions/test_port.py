@@ -3,8 +3,6 @@
 tests/integration/failover/test_kernel_fence.py tests real traffic.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Iterator

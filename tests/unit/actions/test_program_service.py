@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import asyncio
 import os
 import pwd
@@ -21,7 +19,7 @@ def test_program_starts_in_its_directory_and_its_own_session(tmp_path: Path, mon
         ("/bin/sh", "-c", "pwd; echo ${SECRET:-none}; echo $$; ps -o sid= -p $$ || cat /proc/$$/stat"), directory, log, {}
     )
     assert child.wait(10) == 0
-    lines = log.read_text(encoding="utf-8").split()
+    lines = log.read_text().split()
     assert lines[:3] == [str(directory), "none", str(child.pid)]
     assert str(child.pid) in lines[3:]
 

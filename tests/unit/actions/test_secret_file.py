@@ -13,5 +13,5 @@ def test_a_secret_comes_from_its_file_or_the_environment(tmp_path: Path, monkeyp
     file = tmp_path / "key"
     with pytest.raises(ActionError, match=f"key_file: cannot read {file}"):
         read_credential("key_file", file, "SOME_KEY")
-    file.write_text(" hunter2 \nmore\n", encoding="utf-8")
+    file.write_text(" hunter2 \nmore\n")
     assert read_credential("key_file", file, "SOME_KEY") == "hunter2"

@@ -1,7 +1,5 @@
 """Real web servers for tests, over TCP or a Unix socket."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager

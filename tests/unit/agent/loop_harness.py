@@ -1,7 +1,5 @@
 """A test harness for a group's control loop, with a fake probe of the leader. It records every decision and command result."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field

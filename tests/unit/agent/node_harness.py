@@ -3,8 +3,6 @@
 The fakes carry out and record each call. A test makes one fail, hang or misreport by setting a field.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator

@@ -1,7 +1,5 @@
 """The DNS check against a real BIND, and against a small server for faults that BIND cannot be made to show."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator, Callable, Iterator

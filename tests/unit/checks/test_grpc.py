@@ -1,7 +1,5 @@
 """The grpc check against the reference gRPC server."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """When a heartbeat counts as missed. tests/integration/monitoring/test_silences_and_heartbeats.py calls a real agent."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 import pytest

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import asyncio
 import errno
 import socket
@@ -8,7 +6,6 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from agent.toolkit.connections import abort
 from agent.toolkit.text import clean
 from checks.base import Level, Result, RunLog, Status
 from checks.loading import load_kind
@@ -89,24 +86,6 @@ async def test_timeout_during_a_dns_lookup_gives_an_alert_only_result() -> None:
     progress = Progress(RunLog())
     assert (await run_probe("x", 0.01, progress, hang(None))).status is Status.UNHEALTHY
     assert (await run_probe("x", 0.01, progress, hang(Reason.UNRESOLVED))).is_alert_only
-
-
-class ClosedTransport(asyncio.WriteTransport):
-    """A TLS transport whose connection has closed. As in Python before 3.11.4, aborting it raises AttributeError."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.abort_calls = 0
-
-    def abort(self) -> None:
-        self.abort_calls += 1
-        raise AttributeError("'NoneType' object has no attribute '_force_close'")
-
-
-def test_aborting_an_already_closed_connection_raises_nothing() -> None:
-    transport = ClosedTransport()
-    abort(transport)
-    assert transport.abort_calls == 1
 
 
 async def test_bug_in_a_check_yields_an_unknown_result_without_details() -> None:

@@ -1,7 +1,5 @@
 """The ping check against the kernel, in a private network namespace."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import subprocess

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest
@@ -23,7 +21,7 @@ def test_unreadable_secret_file_is_a_local_failure_that_names_the_option(tmp_pat
 
 
 def test_secret_comes_from_the_value_or_the_file_or_is_none(tmp_path: Path) -> None:
-    (tmp_path / "s").write_text("of the file", encoding="utf-8")
+    (tmp_path / "s").write_text("of the file")
     assert secret_of("k", SecretStr("v"), None) == SecretStr("v")
     assert secret_of("k", None, tmp_path / "s") == SecretStr("of the file")
     assert secret_of("k", None, None) is None

@@ -1,7 +1,5 @@
 """Tests on real file systems: a small one that fills up, and one that hangs like a network share whose server is gone."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """The TLS check against a small TLS server and a real Postgres."""
 
-from __future__ import annotations
-
 import asyncio
 import datetime as dt
 import ssl

@@ -1,7 +1,5 @@
 """Runs all simulations inside `run.quiet`, once per module, because suspending the garbage collector scans all of pytest's objects."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import functools
 import json
 import os
@@ -126,7 +124,7 @@ def test_the_plan_of_a_violation_can_be_replayed_from_the_json(simulate: Run, tm
     report = json.loads(result.out)
     assert (report["violations"], report["by_invariant"]) == (1, {"single-writer": 1})
     file = tmp_path / "plan.json"
-    file.write_text(json.dumps(report["shrunk"]["plan"]), encoding="utf-8")
+    file.write_text(json.dumps(report["shrunk"]["plan"]))
     replayed = json.loads(simulate("--plan", file, "--trace", "--output", "json").out)
     assert replayed["violations"] == 1
     assert replayed["trace"][-40:] == report["trace"]

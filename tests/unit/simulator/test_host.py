@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import pytest
 
 from agent.decision.high_water_mark import HighWaterMark

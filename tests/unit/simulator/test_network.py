@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 from tests.simulator.network import MAX_RETRANSMIT_AGE_S
 from tests.simulator.plan import NetworkConditions
 from tests.simulator.world import World

@@ -1,7 +1,5 @@
 """Small simulated worlds for testing the simulator's components. They have no faults except those that a test injects."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.decision.lease import Terms

@@ -8,7 +8,6 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import TypeAlias
 
 MAX_REQUEST_BYTES = 4096
 MAX_ARGUMENTS = 64
@@ -36,7 +35,7 @@ class Push:
     items: Sequence[Value]
 
 
-Value: TypeAlias = "Status | Push | str | bytes | int | Sequence[Value] | Mapping[str, Value] | None"
+type Value = "Status | Push | str | bytes | int | Sequence[Value] | Mapping[str, Value] | None"
 
 
 def parse_request(data: bytes) -> tuple[list[bytes], int] | None:

@@ -139,7 +139,7 @@ class DiscoveryServer:
             await self._converse(session, reader, writer)
         except ProtocolError as failure:
             _send(session, writer, [error(f"ERR Protocol error: {failure}")])
-        except (OSError, EOFError):  # this includes TimeoutError
+        except OSError, EOFError:  # this includes TimeoutError
             pass
         finally:
             del self._sessions[session]

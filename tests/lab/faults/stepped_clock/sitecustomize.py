@@ -4,8 +4,6 @@ If libfaketime 0.9.10 is configured to leave the monotonic clock alone, it fails
 argument". An agent that cannot sleep cannot fence.
 """
 
-from __future__ import annotations
-
 import select
 import time
 

@@ -1,7 +1,5 @@
 """Tests whom a coordinator in containers admits from the Docker host."""
 
-from __future__ import annotations
-
 import shlex
 
 from tests.lab.installation.containers.host import DockerHost

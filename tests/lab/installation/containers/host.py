@@ -4,8 +4,6 @@ The Dockerfile beside this file lists their differences. For redis:7, tests use 
 image runs it as the user redis in the volume /data, with protected mode off (docker-library/redis, 7.2/debian).
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil
@@ -78,7 +76,7 @@ class DockerHost:
         context = self.config_dir / f"context-{file.name}"
         context.mkdir(exist_ok=True)
         shutil.copy(file, context)
-        (context / "Dockerfile").write_text("\n".join((f"FROM {base}", f"COPY {file.name} /", *lines)), encoding="utf-8")
+        (context / "Dockerfile").write_text("\n".join((f"FROM {base}", f"COPY {file.name} /", *lines)))
         self.shell(f"docker build -q -t {name} {context}")
 
 

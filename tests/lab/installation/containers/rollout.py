@@ -3,8 +3,6 @@
 The real traefik/whoami has no shell or curl (traefik/whoami, Dockerfile), so a health check that needs them works only on this substitute.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.lab.installation.containers.host import DockerHost

@@ -1,7 +1,5 @@
 """A Compose project with Postgres and a client that writes to it, on a Docker host of the lab."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import sys

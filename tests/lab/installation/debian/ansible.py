@@ -1,7 +1,5 @@
 """Runs the shipped playbook with real ansible-core against the lab's Debian hosts."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal
@@ -43,7 +41,7 @@ def environment(program: Path, directory: Path) -> dict[str, str]:
 
 def connection_settings(hosts: DebianHosts) -> dict[str, str]:
     ssh = hosts.tools_dir / "ansible-ssh"
-    ssh.write_text(SSH.format(tools_dir=hosts.tools_dir), encoding="utf-8")
+    ssh.write_text(SSH.format(tools_dir=hosts.tools_dir))
     ssh.chmod(0o755)
     return {
         "ANSIBLE_SSH_EXECUTABLE": str(ssh),

@@ -1,7 +1,5 @@
 """Tests whom the coordinator on Debian hosts admits, and gives it the files of release 0.6.0."""
 
-from __future__ import annotations
-
 import shlex
 
 from tests.lab.installation.debian.hosts import DebianHosts

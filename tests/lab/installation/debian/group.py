@@ -1,7 +1,5 @@
 """Installs the manual's group on Debian hosts, and reads its state."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

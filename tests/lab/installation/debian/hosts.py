@@ -9,8 +9,6 @@ Unlike a real host, each has its address before systemd starts, no resolver, no 
 these change it. The `ssh` has no login session, and accepts no options. A test fails if it has disturbed the hosts' `pager`.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil
@@ -116,7 +114,7 @@ class DebianHosts:
         directory = Path(tempfile.mkdtemp(prefix="quorate-hosts-"))
         command = "journalctl -o short-precise; tail -n 300 /var/lib/postgresql/*/*.log /var/log/postgresql/*.log /var/log/redis/*.log"
         for name in self.running():
-            (directory / name).write_text(self.try_shell(shlex.join(("ssh", name, command)), timeout_s=20).stdout, encoding="utf-8")
+            (directory / name).write_text(self.try_shell(shlex.join(("ssh", name, command)), timeout_s=20).stdout)
         return directory
 
     def assert_pager_is_undisturbed(self) -> None:
@@ -207,7 +205,7 @@ def debian_hosts(
             tools_dir = network.directory / "desk"
             tools_dir.mkdir()
             for program, text in (("ssh", SSH), ("scp", SCP)):
-                (tools_dir / program).write_text(text, encoding="utf-8")
+                (tools_dir / program).write_text(text)
                 (tools_dir / program).chmod(0o755)
             names = {name: f"{name}.{DOMAIN}" for name in numbers} | dict(full_names or {})
             hosts = DebianHosts(network, tree, tools_dir, names, Pager(network))

@@ -4,8 +4,6 @@ with three_hosts(package, tree) as hosts, write_load(hosts, tmp_path) as load:
     load.run_procedure("Rotate the peer key")
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Extracts the scripts from the manual, for the tests that run them as written."""
 
-from __future__ import annotations
-
 import re
 
 from tests.lab.network import ROOT

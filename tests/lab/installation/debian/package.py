@@ -1,7 +1,5 @@
 """Builds the Debian package without a package index."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

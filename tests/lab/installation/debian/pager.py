@@ -1,7 +1,5 @@
 """The person on call for the Debian hosts. subscribe.sh gives every agent that has a group this channel, with default settings."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -3,8 +3,6 @@
 python -m tests.lab.installation.debian.peer_request KEY_FILE TLS_DIRECTORY SENDER RECEIVER ADDRESS
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import sys

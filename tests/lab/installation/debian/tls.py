@@ -1,7 +1,5 @@
 """Installs the manual's groups on Debian hosts with mutual TLS on every connection, and examines what their servers accept."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -11,8 +11,6 @@ copies in Consul's tree (hashicorp/consul, go.mod). Some settings are kinder tha
 detects a failure sooner. Every agent is a server, so no request passes through a client agent.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import secrets
@@ -181,7 +179,7 @@ class ConsulServer:
         assert not self.running, f"{self.plan.name} runs"
         self.plan.directory.mkdir(parents=True, exist_ok=True)
         file = self.plan.directory / "consul.json"
-        file.write_text(json.dumps(self.plan.configuration()), encoding="utf-8")
+        file.write_text(json.dumps(self.plan.configuration()))
         command = (*self.plan.prefix, str(self.plan.binary), "agent", f"-config-file={file}")
         environment = {"PATH": os.environ.get("PATH", ""), "HOME": str(self.plan.directory), "GOMAXPROCS": "2"}
         with self.log.open("ab") as log:
@@ -241,7 +239,7 @@ class ConsulServer:
 
     def log_tail(self, lines: int = 15) -> str:
         """Return the last lines of the log, for an error message."""
-        return "\n".join(self.log.read_text(encoding="utf-8", errors="replace").splitlines()[-lines:]) if self.log.exists() else "no log"
+        return "\n".join(self.log.read_text(errors="replace").splitlines()[-lines:]) if self.log.exists() else "no log"
 
 
 @dataclass
@@ -390,7 +388,7 @@ def _is_free(address: str, port: int) -> bool:
 def _leader_reported_by(server: ConsulServer) -> str | None:
     try:
         return str(json.loads(server.request("/v1/status/leader", timeout_s=1.0)))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

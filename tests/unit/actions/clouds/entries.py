@@ -1,7 +1,5 @@
 """Builds the routes of a `vip` entry as the agent does, for the members pg1 and pg2."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from actions.base import ActionTooLate, Guard

@@ -1,7 +1,5 @@
 """`mode: exec` with real commands and a real kernel: the host's part and the assignment together, in the order of the agent's rules."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Iterator

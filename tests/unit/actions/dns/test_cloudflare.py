@@ -1,7 +1,5 @@
 """Tests against a fake of Cloudflare's API. The behaviour common to all providers is in tests/contract/test_dns_endpoint.py."""
 
-from __future__ import annotations
-
 import copy
 import secrets
 import sys

@@ -1,7 +1,5 @@
 """DNS names served by a real Consul. The behaviour common to all providers is in tests/contract/test_dns_endpoint.py."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The error handling of the HTTP API client, tested against a real server."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

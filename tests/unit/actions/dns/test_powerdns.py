@@ -1,7 +1,5 @@
 """Tests against the API of a real PowerDNS. The behaviour common to all providers is in tests/contract/test_dns_endpoint.py."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

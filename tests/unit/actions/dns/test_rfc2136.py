@@ -1,7 +1,5 @@
 """Dynamic updates on a real BIND with a secondary. The behaviour common to all providers is in tests/contract/test_dns_endpoint.py."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Requests that a real BIND refuses, and how they are reported."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

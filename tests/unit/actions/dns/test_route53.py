@@ -1,7 +1,5 @@
 """Route 53, emulated over HTTP by moto. The behaviour common to all providers is in tests/contract/test_dns_endpoint.py."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterator
 from contextlib import contextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Restorable periods and holes. Segment N is archived at the time 10 * N, and a backup in segment N ends at that time too."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

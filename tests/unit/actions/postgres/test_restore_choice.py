@@ -1,7 +1,5 @@
 """The choice of a timeline and a backup for a restore, tested on archives that are described by tables."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

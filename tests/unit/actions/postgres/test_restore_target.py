@@ -1,7 +1,5 @@
 """Parsing of the restore targets that operators write."""
 
-from __future__ import annotations
-
 import contextlib
 
 import pytest

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Awaitable
@@ -83,10 +81,10 @@ async def test_file_is_replaced_atomically_and_keeps_its_mode(tmp_path: Path) ->
 
 async def test_file_not_written_by_quorate_is_left_alone(tmp_path: Path) -> None:
     path = tmp_path / "traefik.yaml"
-    path.write_text("http: {}\n", encoding="utf-8")
+    path.write_text("http: {}\n")
     with pytest.raises(ActionError, match="not written by quorate"):
         await MarkedFile(path, "#", 1.0).update(LEADER, "a: 1\n", GUARD)
-    assert path.read_text(encoding="utf-8") == "http: {}\n"
+    assert path.read_text() == "http: {}\n"
 
 
 async def test_write_error_names_the_file_and_the_cause(tmp_path: Path) -> None:
@@ -102,7 +100,7 @@ async def test_hung_disk_blocks_only_one_thread(tmp_path: Path) -> None:
         await file.read()
     with pytest.raises(ActionTimeout, match="disk is not responding"):
         await file.read()
-    with path.open("w", encoding="utf-8"):
+    with path.open("w"):
         pass
 
 

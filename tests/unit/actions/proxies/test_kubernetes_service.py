@@ -1,7 +1,5 @@
 """Tests the route against a real API server, as a pod's service account that has only the documented privileges."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
@@ -91,7 +89,7 @@ async def test_file_is_written_for_the_new_leader_even_if_nginx_is_not_running(t
     )
     with pytest.raises(ActionError, match=r"reload command exited with code 1: nginx.pid is not there$"):
         await nginx_endpoint.update(LEADER, GUARD)
-    assert "server [2001:db8::11]:5432;" in file.read_text(encoding="utf-8")
+    assert "server [2001:db8::11]:5432;" in file.read_text()
     assert "nginx is not running, or its stream block does not include" in (await nginx_endpoint.read_state(LEADER)).sentence
 
 
@@ -122,12 +120,12 @@ async def test_configuration_that_nginx_rejects_is_reported_and_rolled_back(ngin
     broken = {"settings": {"no_such_directive": "1"}}
     with pytest.raises(ActionError, match=r"\[emerg\] .* unknown directive .*; nginx keeps its previous configuration"):
         await endpoint_for(nginx, **broken).update(first, GUARD)
-    assert nginx.file.read_text(encoding="utf-8") == EMPTY_UPSTREAM
+    assert nginx.file.read_text() == EMPTY_UPSTREAM
     await endpoint_for(nginx).update(first, GUARD)
-    previous = nginx.file.read_text(encoding="utf-8")
+    previous = nginx.file.read_text()
     with pytest.raises(ActionError, match="unknown directive"):
         await endpoint_for(nginx, **broken).update(second, GUARD)
-    assert nginx.file.read_text(encoding="utf-8") == previous
+    assert nginx.file.read_text() == previous
     assert (await endpoint_for(nginx).read_state(first)).is_current
     assert not (await endpoint_for(nginx).read_state(second)).is_current
 
@@ -176,10 +174,10 @@ async def test_second_upstream_on_the_same_ports_is_reported_as_a_conflict(nginx
 async def test_older_epoch_is_superseded_by_the_running_configuration_even_without_the_file(nginx: NginxServer) -> None:
     older, newer = (Leader("pg-main", epoch, f"pg{epoch}", "127.0.0.1", 5432) for epoch in (1, 2))
     await endpoint_for(nginx).update(newer, GUARD)
-    nginx.file.write_text(EMPTY_UPSTREAM, encoding="utf-8")
+    nginx.file.write_text(EMPTY_UPSTREAM)
     with pytest.raises(Superseded, match="pg2 in epoch 2, which is newer than epoch 1"):
         await endpoint_for(nginx).update(older, GUARD)
-    assert nginx.file.read_text(encoding="utf-8") == EMPTY_UPSTREAM
+    assert nginx.file.read_text() == EMPTY_UPSTREAM
 
 
 # ------------------------------------------------------------------ harness for tests/contract
@@ -208,8 +206,8 @@ class NginxStreamHarness(ProxyHarness):
 
     def tamper(self) -> None:
         first, second = (str(port) for port in self.ports.values())
-        text = self.nginx.file.read_text(encoding="utf-8")
-        self.nginx.file.write_text(text.replace(first, second) if first in text else text.replace(second, first), encoding="utf-8")
+        text = self.nginx.file.read_text()
+        self.nginx.file.write_text(text.replace(first, second) if first in text else text.replace(second, first))
         self.nginx.reload()
 
     def restart(self) -> None:

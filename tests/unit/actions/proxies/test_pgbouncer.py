@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 
@@ -68,7 +66,7 @@ class PgBouncerHarness(ProxyHarness):
         self.pgbouncer = stack.enter_context(PgBouncerServer(binary, self.ports, including=self.including))
         self.pgbouncer.start()
         self.password_file = self.pgbouncer.directory / "password"
-        self.password_file.write_text(PASSWORDS["quorate"], encoding="utf-8")
+        self.password_file.write_text(PASSWORDS["quorate"])
 
     def backends(self) -> Mapping[str, int]:
         servers = {node: self.stack.enter_context(PostgresServer()) for node in NODES}

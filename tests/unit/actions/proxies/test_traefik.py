@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterator, Mapping
@@ -58,7 +56,7 @@ async def test_file_is_written_in_traefiks_yaml_format(tmp_path: Path, protocol:
     raw = {"service": "db", "path": str(tmp_path / "db.yaml"), "protocol": protocol, "port": 80, "load_balancer": {"strategy": "wrr"}}
     endpoint = TraefikFileEndpoint(TraefikFileOptions.model_validate(raw))
     await endpoint.update(LEADER, GUARD)
-    text = (tmp_path / "db.yaml").read_text(encoding="utf-8")
+    text = (tmp_path / "db.yaml").read_text()
     assert json.loads(text.partition("\n")[0].removeprefix("# quorate: "))["epoch"] == 7
     assert yaml.safe_load(text) == {section: {"services": {"db": {"loadBalancer": {"strategy": "wrr", "servers": [server]}}}}}
 
@@ -125,8 +123,8 @@ class TraefikFileHarness(ProxyHarness):
 
     def tamper(self) -> None:
         first, second = (str(port) for port in self.ports.values())
-        text = self.file.read_text(encoding="utf-8")
-        self.file.write_text(text.replace(first, second) if first in text else text.replace(second, first), encoding="utf-8")
+        text = self.file.read_text()
+        self.file.write_text(text.replace(first, second) if first in text else text.replace(second, first))
 
     def restart(self) -> None:
         self.traefik.kill()

@@ -1,7 +1,5 @@
 """The parsers and decisions behind Redis backups, and the swap of the data files."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from pathlib import Path

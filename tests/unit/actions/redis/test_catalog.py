@@ -1,7 +1,5 @@
 """Which group may store, restore and delete which snapshots. A letter stands for a member, and times are in days."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The holder's parsers, and the order in which its ledger releases packets. tests/integration/redis has the holder with real servers."""
 
-from __future__ import annotations
-
 from ipaddress import ip_address
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that need no server. Those with one are in tests/integration/redis/test_actions.py."""
 
-from __future__ import annotations
-
 from typing import cast
 
 import pytest

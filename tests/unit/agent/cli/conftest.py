@@ -1,7 +1,5 @@
 """Fixtures that run command lines in this process against a real agent API on loopback, and capture their output and exit code."""
 
-from __future__ import annotations
-
 import asyncio
 import queue
 import threading
@@ -108,5 +106,5 @@ def config(fake_agent: FakeAgent, closed_port: int, tmp_path: Path) -> Iterator[
 
 def write_config(directory: Path, pg1: int, pg2: int, closed: int) -> Path:
     file = directory / "quorate.yaml"
-    file.write_text(CONFIG_TEMPLATE.format(folder=directory, pg1=pg1, pg2=pg2, closed=closed), encoding="utf-8")
+    file.write_text(CONFIG_TEMPLATE.format(folder=directory, pg1=pg1, pg2=pg2, closed=closed))
     return file

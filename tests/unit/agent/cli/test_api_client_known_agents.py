@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest
@@ -13,7 +11,7 @@ groups: {main: {anything: at all}, cache: {}}
 
 
 def write_config(directory: Path, text: str) -> Path:
-    (directory / "quorate.yaml").write_text(text, encoding="utf-8")
+    (directory / "quorate.yaml").write_text(text)
     return directory / "quorate.yaml"
 
 

@@ -1,7 +1,5 @@
 """What the command line sends in place of its token, and what someone who captures that can do with it."""
 
-from __future__ import annotations
-
 import ctypes
 import hashlib
 import http.client

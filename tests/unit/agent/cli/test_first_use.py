@@ -1,7 +1,5 @@
 """Tests of what a new user does first, before there is a configuration."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import subprocess

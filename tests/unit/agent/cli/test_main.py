@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import os
 import subprocess
 import sys
@@ -146,7 +144,7 @@ def test_real_process_exits_0_on_success_64_on_bad_usage_and_78_on_bad_config(tm
 @pytest.mark.extended
 @pytest.mark.parametrize(("is_terminal", "expected"), [(False, "café € full".encode()), (True, b"caf\xe9 ? full")])
 def test_text_that_the_locale_cannot_encode_is_printed_and_keeps_the_exit_code(tmp_path: Path, is_terminal: bool, expected: bytes) -> None:
-    (tmp_path / "message").write_text("café € full", encoding="utf-8")
+    (tmp_path / "message").write_text("café € full")
     (tmp_path / "quorate.yaml").write_text(f"checks: {{disk: {{type: exec, command: [sh, -c, 'cat \"{tmp_path}/message\"; exit 2']}}}}")
     command = [sys.executable, "-m", "agent", "check", "--config", str(tmp_path / "quorate.yaml"), "--output", "nagios"]
     read_fd, write_fd = os.openpty() if is_terminal else os.pipe()
@@ -174,7 +172,7 @@ def test_closed_output_pipe_prints_no_traceback(argv: list[str]) -> None:
 
 @pytest.mark.extended
 def test_command_table_matches_the_command_modules() -> None:
-    files = [path.stem for path in Path(main.__file__).parent.rglob("*.py") if "\napp = typer.Typer(" in path.read_text(encoding="utf-8")]
+    files = [path.stem for path in Path(main.__file__).parent.rglob("*.py") if "\napp = typer.Typer(" in path.read_text()]
     assert {command.module for command in COMMANDS} == set(files)
     summaries = {name: command.get_short_help_str(limit=200) for name, command in main.full_command_group().commands.items()}
     assert {command.name: command.summary for command in COMMANDS} == summaries

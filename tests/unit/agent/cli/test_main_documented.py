@@ -1,7 +1,5 @@
 """Runs every `quorate` command that the manual shows against a responding agent. Other programs' commands are not run here."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import subprocess
@@ -56,7 +54,7 @@ notifications: {ops: {webhook: {url: "http://127.0.0.1:1/"}}}
 
 def documented_commands(page: str) -> Iterator[str]:
     """Yield each command on the page, without its comment or output redirection."""
-    text = (ROOT / page).read_text(encoding="utf-8")
+    text = (ROOT / page).read_text()
     for command in (*PROMPT_LINE.findall(text), *INLINE_COMMAND.findall(text)):
         yield re.split(r"\s+#\s|\s+>\s|\s&&\s", command)[0].strip()
 
@@ -76,9 +74,7 @@ def help_of(quorate: Run, command_names: list[str]) -> str:
 @pytest.fixture
 def path_substitutions(config: Path, fake_agent: FakeAgent, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Mapping[str, str]:
     """Set up an agent with everything that the manual refers to, and map the manual's file paths to local ones."""
-    config.write_text(
-        config.read_text(encoding="utf-8").replace("on: [pg1]", "on: [pg1], labels: {team: shop}") + SECTIONS, encoding="utf-8"
-    )
+    config.write_text(config.read_text().replace("on: [pg1]", "on: [pg1], labels: {team: shop}") + SECTIONS)
     fake_agent.document = replace(document(), gates=tuple(replace(gate_closed(), name=name, state="open") for name in ("ha", "answers")))
     fake_agent.availabilities = (Availability("check", "answers", "pg1", 0.5, 60, 60, 0, 0, 0, 1),)
     fake_agent.on_submit = lambda: fake_agent.swap_leader() if fake_agent.intents else None
@@ -86,8 +82,8 @@ def path_substitutions(config: Path, fake_agent: FakeAgent, tmp_path: Path, monk
     view = leading_view()
     record = build_record(Memory(), view, NOW, decide(Memory(), view, NOW), 1_700_000_000.0)
     (tmp_path / "records" / "00000001-pg-main.json").write_bytes(dumps(record))
-    (alert,) = re.findall(r"(?s)```json\n(.*?)```", (ROOT / "docs/remediations.md").read_text(encoding="utf-8"))
-    (tmp_path / "alert.json").write_text(alert, encoding="utf-8")
+    (alert,) = re.findall(r"(?s)```json\n(.*?)```", (ROOT / "docs/remediations.md").read_text())
+    (tmp_path / "alert.json").write_text(alert)
     monkeypatch.setenv("QUORATE_CONFIG", str(config))
     monkeypatch.setenv("QUORATE_NODE", "pg1")
     monkeypatch.chdir(tmp_path)  # some commands write files
@@ -114,19 +110,19 @@ def test_documented_command_works(command: str, quorate: Run, path_substitutions
 
 
 def test_minimal_documented_configuration_is_valid(quorate: Run, tmp_path: Path) -> None:
-    page = (ROOT / "docs" / "configuration.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs" / "configuration.md").read_text()
     file = tmp_path / "quorate.yaml"
-    file.write_text(re.findall(r"```yaml\n(.*?)```", page, re.DOTALL)[0], encoding="utf-8")
+    file.write_text(re.findall(r"```yaml\n(.*?)```", page, re.DOTALL)[0])
     result = quorate("config", "check", file)
     assert (result.code, result.out) == (0, f"{file} is valid (1 node, 1 check, 0 groups)\n")
 
 
 def test_readme_excerpt_is_valid_within_a_complete_configuration(quorate: Run, tmp_path: Path) -> None:
-    (excerpt,) = re.findall(r"```yaml\n(.*?)```", (ROOT / "README.md").read_text(encoding="utf-8"), re.DOTALL)
+    (excerpt,) = re.findall(r"```yaml\n(.*?)```", (ROOT / "README.md").read_text(), re.DOTALL)
     keys = yaml.safe_load(excerpt)
-    example = yaml.safe_load((ROOT / "config/examples/postgres-three-hosts/quorate.yaml").read_text(encoding="utf-8"))
+    example = yaml.safe_load((ROOT / "config/examples/postgres-three-hosts/quorate.yaml").read_text())
     keys["groups"]["pg-main"]["postgres"] = example["groups"]["pg-main"]["postgres"]
     file = tmp_path / "quorate.yaml"
-    file.write_text(yaml.safe_dump(example | keys), encoding="utf-8")
+    file.write_text(yaml.safe_dump(example | keys))
     result = quorate("config", "check", file)
     assert (result.code, result.out) == (0, f"{file} is valid (3 nodes, 2 checks, 1 group)\n")

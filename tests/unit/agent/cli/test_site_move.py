@@ -3,8 +3,6 @@
 tests/integration/sites/test_switchover_and_recovery.py runs it against real agents.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Callable, Iterator

@@ -2,7 +2,6 @@
 
 import textwrap
 from collections.abc import Mapping
-from types import MappingProxyType
 from typing import Protocol
 
 import pytest
@@ -46,7 +45,7 @@ def configuration() -> Configuration:
 def problems() -> Problems:
     """Return a function that lists all errors in a configuration text, without the file name. The list is empty if the text is valid."""
 
-    def list_problems(text: str, environment: Mapping[str, str] = MappingProxyType({})) -> tuple[str, ...]:
+    def list_problems(text: str, environment: Mapping[str, str] = frozendict()) -> tuple[str, ...]:
         try:
             parse(textwrap.dedent(text), "f", environment)
         except ConfigurationError as error:

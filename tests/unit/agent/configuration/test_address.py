@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import pytest
 
 from agent.configuration.address import host_and_port, is_local_only

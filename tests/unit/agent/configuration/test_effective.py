@@ -42,7 +42,7 @@ def test_shown_configuration_has_defaults_filled_in_and_secrets_masked(base: str
 @pytest.mark.parametrize("example", ["postgres-three-hosts", "redis-three-hosts", "redis-sentinel", "traefik-pair"])
 @pytest.mark.parametrize("has_backups", [False, True])
 def test_effective_configuration_omits_the_restore_drill_without_backups(example: str, *, has_backups: bool) -> None:
-    file = yaml.safe_load((CONFIG / "examples" / example / "quorate.yaml").read_text(encoding="utf-8"))
+    file = yaml.safe_load((CONFIG / "examples" / example / "quorate.yaml").read_text())
     ((name, group),) = file["groups"].items()
     file.pop("checks", None)  # YAML 1.1 would read the checks' key `on` as true
     group.get("service", {}).pop("health", None)

@@ -28,9 +28,9 @@ def test_every_bad_example_has_an_expected_file() -> None:
 @pytest.mark.parametrize("file", BAD, ids=lambda file: str(file.stem))
 def test_bad_example_gives_exactly_the_expected_errors(file: Path) -> None:
     with pytest.raises(ConfigurationError) as caught:
-        parse(file.read_text(encoding="utf-8"), file.name, {"WORD": SECRET})
+        parse(file.read_text(), file.name, {"WORD": SECRET})
     *routing_keys, last = FollowsLeaderEntry.model_fields
-    expected = file.with_suffix(".expected").read_text(encoding="utf-8").replace("{KINDS}", ", ".join(known_kinds()))
+    expected = file.with_suffix(".expected").read_text().replace("{KINDS}", ", ".join(known_kinds()))
     expected = expected.replace("{FOLLOWERS}", f"{', '.join(routing_keys)} and {last}")
     assert "\n".join(caught.value.problems) + "\n" == expected
     for problem in caught.value.problems:
@@ -44,7 +44,7 @@ def test_bad_example_gives_exactly_the_expected_errors(file: Path) -> None:
 
 def test_valid_file_with_a_byte_order_mark_loads(tmp_path: Path, base: str) -> None:
     file = tmp_path / "quorate.yaml"
-    file.write_text("\ufeff" + base, encoding="utf-8")
+    file.write_text("\ufeff" + base)
     configuration = load(file, {})
     assert list(configuration.nodes) == ["pg1", "pg2"]
     assert configuration.groups["pg-main"].members["pg2"].priority == 90
@@ -61,7 +61,7 @@ def test_shipped_examples_are_found() -> None:
 
 @pytest.mark.parametrize("file", FILES, ids=lambda file: str(file.relative_to(REPOSITORY)))
 def test_the_examples_load_and_name_the_schema(file: Path) -> None:
-    first = file.read_text(encoding="utf-8").splitlines()[0]
+    first = file.read_text().splitlines()[0]
     match = re.fullmatch(r"# yaml-language-server: \$schema=(\S+)", first)
     assert match is not None
     assert (file.parent / match[1]).resolve() == REPOSITORY / "config/schema.json"
@@ -103,7 +103,7 @@ def test_size_limit_allows_about_3300_checks(tmp_path: Path, base: str) -> None:
     def with_checks(count: int) -> Path:
         file = tmp_path / "many.yaml"
         check = "type: http, url: 'http://127.0.0.1:8080/some/path/of/{}'"
-        file.write_text(base + "checks:\n" + "".join(f"  check-{n}: {{{check.format(n)}}}\n" for n in range(count)), encoding="utf-8")
+        file.write_text(base + "checks:\n" + "".join(f"  check-{n}: {{{check.format(n)}}}\n" for n in range(count)))
         return file
 
     assert len(load(with_checks(3300), {}).checks) == 3300
@@ -161,9 +161,9 @@ def test_one_mistake_is_reported_once(base: str, problems: Problems, old: str, n
 
 # ------------------------------------------------------------------ fuzzing: any text either loads or gives well-formed errors
 
-SEEDS = [file.read_text(encoding="utf-8") for file in sorted((Path(__file__).parent / "bad").glob("*.yaml"))]
-SEEDS += [(REPOSITORY / "config/quorate.yaml").read_text(encoding="utf-8")]
-SEEDS += [file.read_text(encoding="utf-8") for file in sorted((REPOSITORY / "config/examples").glob("*/quorate.yaml"))]
+SEEDS = [file.read_text() for file in sorted((Path(__file__).parent / "bad").glob("*.yaml"))]
+SEEDS += [(REPOSITORY / "config/quorate.yaml").read_text()]
+SEEDS += [file.read_text() for file in sorted((REPOSITORY / "config/examples").glob("*/quorate.yaml"))]
 TOKENS = [
     "{",
     "}",

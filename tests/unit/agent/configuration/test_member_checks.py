@@ -1,7 +1,5 @@
 """Tests the checks that `member_checks` derives from a group's members."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from agent.configuration.loader import parse

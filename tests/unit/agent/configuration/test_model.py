@@ -63,7 +63,7 @@ FILE = Path(__file__).parents[4] / "config/quorate.yaml"
 
 @cache
 def uncommented() -> Document:
-    return read_document(re.sub(r"^( *)#(?=[a-z]|- [a-z])", r"\1", FILE.read_text(encoding="utf-8"), flags=re.MULTILINE), {})
+    return read_document(re.sub(r"^( *)#(?=[a-z]|- [a-z])", r"\1", FILE.read_text(), flags=re.MULTILINE), {})
 
 
 def keys_to_show(model: type[BaseModel]) -> list[str]:

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest
@@ -26,16 +24,16 @@ async def test_each_unusable_notification_file_is_reported(tmp_path: Path) -> No
     async def problems() -> list[str]:
         return [result.sentence for result in await failures(configuration, "n1", "host_setup") if result.name == "notification_files"]
 
-    (tmp_path / "urls").write_text("hunter2\n", encoding="utf-8")
-    (tmp_path / "url").write_text("https://chat.example.test/hunter2\n", encoding="utf-8")
+    (tmp_path / "urls").write_text("hunter2\n")
+    (tmp_path / "url").write_text("https://chat.example.test/hunter2\n")
     (tmp_path / "url").chmod(0o644)
     assert await problems() == [
         f"notifications.ops: {tmp_path}/urls:1: expected an Apprise URL, such as json://HOST/PATH",
         f"notifications.chat: {tmp_path}/url is accessible to all users (mode 0644); change its mode to 0600 or 0640",
         f"notifications.chat: cannot read {tmp_path}/headers: No such file or directory",
     ]
-    (tmp_path / "urls").write_text("json://chat.example.test/\n", encoding="utf-8")
-    (tmp_path / "headers").write_text("Authorization: Bearer hunter2\n", encoding="utf-8")
+    (tmp_path / "urls").write_text("json://chat.example.test/\n")
+    (tmp_path / "headers").write_text("Authorization: Bearer hunter2\n")
     for name in ("urls", "url", "headers"):
         (tmp_path / name).chmod(0o600)
     assert await problems() == []

@@ -1,7 +1,5 @@
 """The parameters and pg_hba rules that the configuration refuses without asking a server."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.configuration.engine_section import postgres_of

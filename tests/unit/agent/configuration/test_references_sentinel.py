@@ -1,7 +1,5 @@
 """Tests how the rest of the configuration treats a Sentinel group. Its errors are covered by bad/sentinel_second_owner.yaml."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.configuration.group_spec import group_spec_of

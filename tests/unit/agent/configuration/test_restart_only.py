@@ -7,7 +7,7 @@ from agent.configuration.restart_only import RestartNeeded, refuse_restart_only
 from agent.toolkit.errors import ConfigurationError
 
 EXAMPLE = Path(__file__).parents[4] / "config/examples/postgres-three-hosts/quorate.yaml"
-TEXT = EXAMPLE.read_text(encoding="utf-8")
+TEXT = EXAMPLE.read_text()
 
 
 def test_reloadable_change_is_accepted() -> None:

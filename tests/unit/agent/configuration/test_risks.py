@@ -1,7 +1,5 @@
 """Tests the preconditions that `config check` finds in the file."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.configuration.loader import parse

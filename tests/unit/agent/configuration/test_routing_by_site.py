@@ -1,7 +1,5 @@
 """Tests routing by site: which settings are rejected, and which entries the members of each site maintain."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.configuration.loader import parse

@@ -26,7 +26,7 @@ def walk(value: Any) -> Iterator[dict[str, Any]]:
 
 
 def test_the_committed_schema_is_the_generated_one() -> None:
-    assert json.loads(COMMITTED.read_text(encoding="utf-8")) == cached_schema(), "regenerate it: quorate config schema > config/schema.json"
+    assert json.loads(COMMITTED.read_text()) == cached_schema(), "regenerate it: quorate config schema > config/schema.json"
 
 
 def test_every_schema_reference_has_a_definition() -> None:

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import hashlib
 from pathlib import Path
 
@@ -15,7 +13,7 @@ HASH = hashlib.sha256(TOKEN.encode()).hexdigest()
 
 def write(path: Path, text: str, mode: int = 0o600) -> Path:
     file = path / "tokens.yaml"
-    file.write_text(text, encoding="utf-8")
+    file.write_text(text)
     file.chmod(mode)
     return file
 

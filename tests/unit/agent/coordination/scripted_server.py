@@ -1,7 +1,5 @@
 """An HTTP server with scripted replies, for faults that a real Consul cannot produce on demand: hangs, disconnects and garbage."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -65,7 +63,7 @@ class ScriptedServer:
                     break
                 writer.write(b"\x16\x03 what?\r\n\r\n" if isinstance(reply, str) else reply.encoded())
                 await writer.drain()
-        except (asyncio.IncompleteReadError, ConnectionError):
+        except asyncio.IncompleteReadError, ConnectionError:
             pass
         finally:
             writer.close()

@@ -1,7 +1,5 @@
 """Tests of the guard around a coordinator, with a real store. tests/unit/agent/decision/test_ownership.py has the verdicts."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.coordination.admission import Admission, ForeignGroup, GuardedCoordinator

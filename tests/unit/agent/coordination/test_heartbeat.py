@@ -1,7 +1,5 @@
 """The stored form of a heartbeat, which agents of different versions exchange."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import MISSING, fields
 

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 from agent.coordination.coordinator import Snapshot
 from agent.coordination.remediation_runs import (
     IndexedRun,

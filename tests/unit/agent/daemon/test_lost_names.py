@@ -1,7 +1,5 @@
 """Each engine's real probe of a member whose name has never resolved, against real sockets."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import AsyncIterator, Iterator
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The lab's scenarios `query_storm` and `redis_query_storm` show the same with real servers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Each case runs in its own process, because a changed scheduling policy cannot always be undone."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import os
 import threading
 from pathlib import Path
@@ -22,14 +20,14 @@ CHECK = "checks:\n  gate: {type: tcp, address: '127.0.0.1:1'}\n"
 @pytest.fixture
 def file(tmp_path: Path) -> Path:
     path = tmp_path / "quorate.yaml"
-    path.write_text(BASE, encoding="utf-8")
+    path.write_text(BASE)
     return path
 
 
 async def test_changed_checks_and_priorities_are_read_from_the_file(file: Path) -> None:
     running = load(file, {})
     reader = FileReader(file, {}, "pg1")
-    file.write_text(CHECK + BASE.replace("priority: 90", "priority: 80"), encoding="utf-8")
+    file.write_text(CHECK + BASE.replace("priority: 90", "priority: 80"))
     reloaded = await reader.read(running)
     assert [check.name for check in reloaded.catalogue] == ["gate"]
     assert reloaded.groups["pg-main"].members["pg2"].priority == 80
@@ -39,7 +37,7 @@ async def test_reload_refuses_an_invalid_file_and_a_change_that_needs_a_restart(
     running = load(file, {})
     reader = FileReader(file, {}, "pg1")
     for text, message in ((BASE + "nonsense: 1\n", "unknown key"), (BASE.replace("8482", "8483"), "requires a restart")):
-        file.write_text(text, encoding="utf-8")
+        file.write_text(text)
         with pytest.raises(ConfigurationError, match=message):
             await reader.read(running)
 

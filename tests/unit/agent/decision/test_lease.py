@@ -1,7 +1,5 @@
 """Tests of the lease's record, time limits and transactions. The encoding is also tested with Hypothesis."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from typing import Any

@@ -3,8 +3,6 @@
 An older format is read with defaults, and a newer one is unreadable.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Tests of the verdict on an agent that asks to take part in a group. tests/lab/scenarios/owner has the same cases with real agents."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

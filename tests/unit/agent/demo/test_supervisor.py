@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncIterator
@@ -33,7 +31,7 @@ def state_of(pid: int) -> str:
     """Return the kernel's letter for the state of the process: T if it is frozen, Z for a zombie, and X if it is gone."""
     try:
         return stat_fields(pid)[0].decode()
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return "X"
 
 

@@ -1,7 +1,5 @@
 """The fixture for tests that need one node's executor context."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

@@ -1,7 +1,5 @@
 """In-memory fakes of a VIP and of an endpoint, for tests of the code that points them to the leader."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Tests of the failsafe voter. Above all, a promise excludes both a vote and a takeover in every interleaving."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """What a member publishes as its last error, through a sequence of polls and commands."""
 
-from __future__ import annotations
-
 import pytest
 
 from actions.base import ActionAbandoned, ActionError

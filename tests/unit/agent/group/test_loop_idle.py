@@ -1,7 +1,5 @@
 """Tests that a group's loop avoids needless work, which would take CPU time from the database on the same host."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import replace

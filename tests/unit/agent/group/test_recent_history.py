@@ -1,7 +1,5 @@
 """A heartbeat has only the end of a long timeline history, and the rules decide as with all of it, or more cautiously."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.coordination.heartbeat import encode_heartbeat

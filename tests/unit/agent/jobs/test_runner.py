@@ -1,7 +1,5 @@
 """Tests jobs that were written directly into the coordinator, without being planned by an agent."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, replace

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 from agent.configuration.loader import parse
 from agent.configuration.model import Configuration
 from agent.monitoring.catalogue import catalogue_of

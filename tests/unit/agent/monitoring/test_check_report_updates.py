@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import structlog
 
 from agent.decision.event_kind import EventKind

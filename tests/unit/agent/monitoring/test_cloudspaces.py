@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from agent.coordination.health_report import ReportedCloudspace, ReportedPool

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 from agent.monitoring.cloudspaces import cloudspace_status
 from agent.reporting.status import CloudspaceStatus
 from checks.base import Facts

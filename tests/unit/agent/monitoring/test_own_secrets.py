@@ -1,7 +1,5 @@
 """A check's own secrets are masked in its own output, however plain they are."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

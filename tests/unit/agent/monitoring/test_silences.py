@@ -1,7 +1,5 @@
 """Silences on a real local coordinator, with a clock that the tests move."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from datetime import UTC, datetime
 from pathlib import Path

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest
@@ -33,7 +31,7 @@ async def test_opening_consul_reads_the_token_file_but_sends_no_request(tmp_path
     text = BASE.replace("local: {path: /var/lib/quorate/coordination.sqlite}", consul)
     with pytest.raises(ConfigurationError, match=f"cannot read {token}"):
         await open_coordinator(configuration(text), ShiftedClock())
-    token.write_text("secret\n", encoding="utf-8")
+    token.write_text("secret\n")
     coordinator = await open_coordinator(configuration(text), ShiftedClock())
     assert coordinator.description.startswith("Consul at http://127.0.0.1:1, key prefix here/")
     with pytest.raises(CoordinationError):

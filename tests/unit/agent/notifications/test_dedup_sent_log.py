@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 from agent.coordination.coordinator import Snapshot
 from agent.decision.transaction import Entry
 from agent.notifications.dedup import (

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import os
 import ssl
 from collections.abc import AsyncIterator
@@ -37,7 +35,7 @@ async def deliver(transport: WebhookTransport | AppriseTransport, message: Messa
 
 
 async def test_webhook_receives_json_at_its_node_url_with_headers_from_a_file(tmp_path: Path) -> None:
-    (tmp_path / "headers").write_text("\ufeffAuthorization: Bearer hunter2\r\n", encoding="utf-8")
+    (tmp_path / "headers").write_text("\ufeffAuthorization: Bearer hunter2\r\n")
     async with receiving() as receiver:
         result = await deliver(webhook(f"{receiver.url}/{{node}}", headers_file=tmp_path / "headers"))
         assert result == DeliveryResult(f"webhook at 127.0.0.1:{receiver.port}", is_delivered=True, sentence="HTTP 200: ok")
@@ -50,10 +48,10 @@ async def test_webhook_url_can_be_read_from_a_file(tmp_path: Path) -> None:
     file = tmp_path / "url"
     transport = WebhookTransport(Webhook(url_file=file), "pg2")
     assert (await deliver(transport)).sentence == f"cannot read {file}: No such file or directory"
-    file.write_text("anna:hunter2\n", encoding="utf-8")
+    file.write_text("anna:hunter2\n")
     assert (await deliver(transport)).sentence == f"{file}: expected one HTTP or HTTPS URL without credentials"
     async with receiving() as receiver:
-        file.write_text(f"{receiver.url}\r\n", encoding="utf-8")
+        file.write_text(f"{receiver.url}\r\n")
         assert (await deliver(transport)).is_delivered
 
 
@@ -105,7 +103,7 @@ async def tls_server(ca: trustme.CA) -> AsyncIterator[str]:
 
 
 def apprise_transport(directory: Path, text: str) -> AppriseTransport:
-    (directory / "ops.urls").write_text(text, encoding="utf-8", newline="")
+    (directory / "ops.urls").write_text(text, newline="")
     return AppriseTransport(directory / "ops.urls")
 
 
@@ -188,7 +186,7 @@ async def test_apprise_trusts_the_systems_certificates(tmp_path: Path, monkeypat
 async def test_both_transports_use_the_channels_proxy(tmp_path: Path) -> None:
     async with receiving() as proxy:
         with refused() as port:
-            (tmp_path / "urls").write_text(f"json://127.0.0.1:{port}/", encoding="utf-8")
+            (tmp_path / "urls").write_text(f"json://127.0.0.1:{port}/")
             for target in ({"webhook": {"url": f"http://127.0.0.1:{port}/"}}, {"urls_file": tmp_path / "urls"}):
                 channel = Channel.model_validate({**target, "proxy": f"http://anna:hunter2@127.0.0.1:{proxy.port}"})
                 assert (await deliver(transports_module.build_transport(channel, "pg2"))).is_delivered

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import pytest
 
 from agent.policies.alert_matching import match_alerts

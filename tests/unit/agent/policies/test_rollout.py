@@ -141,7 +141,7 @@ def test_simulated_small_samples_of_a_good_version_are_rarely_rolled_back(percen
 
     def is_rolled_back():
         new = random.binomial(5, percent / 100, 100)
-        views = (StepView(300, 300, counts=comparison) for comparison in map(Comparison, counts(new), counts(5 - new)))
+        views = (StepView(300, 300, counts=comparison) for comparison in map(Comparison, counts(new), counts(5 - new), strict=True))
         return any(evaluate_step(rules, view).outcome is Outcome.ROLL_BACK for view in views)
 
     assert sum(is_rolled_back() for _ in range(1000)) <= 3

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import pytest
 
 from agent.policies.step_assignment import StepAssignment, StepKind, assign_step

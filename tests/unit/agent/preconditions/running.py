@@ -1,7 +1,5 @@
 """Runs preconditions as a command or a status does, and returns their failures."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """Tests how the results of three members' comparisons follow failovers, restarts and rolling changes."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 

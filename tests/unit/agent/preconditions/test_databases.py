@@ -1,7 +1,5 @@
 """Which faults of a member's databases are critical, given what the other member has found. pg1 is the leader."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

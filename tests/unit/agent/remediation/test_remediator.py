@@ -1,7 +1,5 @@
 """Tests cases that real agents hit too rarely for an integration test. tests/integration/monitoring/test_alerts.py covers the rest."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Sample views and documents for tests to modify: a healthy group of three nodes, as its leader pg1 sees it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.daemon.status_service import complete_status

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 from agent.decision.lease import Position
 from agent.reporting.lag import MAX_SAMPLES, LagWatch
 from tests.unit.agent.reporting.samples import at

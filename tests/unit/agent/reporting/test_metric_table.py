@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 from dataclasses import replace
 
 from agent.reporting.metric_table import TABLE, StatusGauge

@@ -1,7 +1,5 @@
 """Tests which override command the verdict suggests, using the decision core's real advice."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

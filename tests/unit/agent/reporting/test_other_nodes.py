@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 from agent.coordination.health_report import NodeHealthReport, ReceivedHealthReport, ReportedCheck
 from agent.reporting.other_nodes import with_report
 from agent.reporting.status import OtherCheck, OtherNode

@@ -1,7 +1,5 @@
 """Healthy, done and ready each need an observation."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The advice on a host and in a container, wherever it is shown."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The downtime that an agent reports after it has stalled itself, together with the primary or alone."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """Tests the loop that points endpoints at the leader. It runs on virtual time, so nothing sleeps."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable

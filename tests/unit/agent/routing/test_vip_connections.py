@@ -1,7 +1,5 @@
 """The sockets of a VIP that leaves its host without a removal, as when its lifetime ends on a busy host."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 

@@ -1,7 +1,5 @@
 """A helper that runs `quorate init --from` without writing its result, and a sample file of each format."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any

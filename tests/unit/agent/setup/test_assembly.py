@@ -1,7 +1,5 @@
 """Tests that the operator's options and answers override detected and imported values."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

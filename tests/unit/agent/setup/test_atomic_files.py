@@ -1,7 +1,5 @@
 """Tests that files are written atomically, and that the previous version is kept."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests which checks `quorate init` generates. tests/integration/setup/test_generated_checks.py runs them against real servers."""
 
-from __future__ import annotations
-
 import tempfile
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`quorate init --from compose.yaml` without Docker: the checks that it chooses, and the files that it writes."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

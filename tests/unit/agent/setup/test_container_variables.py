@@ -1,7 +1,5 @@
 """Tests importing the environment variables of container stacks."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Which coordinator `quorate init` chooses, and its files for etcd. tests/integration/setup/test_etcd_servers.py starts real servers."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 
@@ -24,13 +22,13 @@ def in_empty_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def init(options: str, section: str = "{}") -> int:
-    Path("patroni.yml").write_text(patroni_file(overrides=section), encoding="utf-8")
+    Path("patroni.yml").write_text(patroni_file(overrides=section))
     return run(["init", "--from", "patroni.yml", "--yes", "--output", "out/quorate.yaml", *options.split()])
 
 
 def coordination() -> Any:
     """Return the coordinator and its URLs. test_coordinator_access.py tests the other keys."""
-    section = yaml.safe_load(Path("out/quorate.yaml").read_text(encoding="utf-8"))["coordination"]
+    section = yaml.safe_load(Path("out/quorate.yaml").read_text())["coordination"]
     return {kind: {key: value for key, value in keys.items() if key not in ACCESS_KEYS} for kind, keys in section.items()}
 
 
@@ -50,7 +48,7 @@ def test_consul_is_the_default(options: str, expected: object) -> None:
     "options", ["--coordinator consul", "--consul 127.0.0.1:8500", f"{THREE} --consul-config consul.hcl", "--answers answers.yaml"]
 )
 def test_asking_for_consul_drops_the_imported_etcd_and_its_password(options: str) -> None:
-    Path("answers.yaml").write_text(yaml.safe_dump({"coordination": CONSUL}), encoding="utf-8")
+    Path("answers.yaml").write_text(yaml.safe_dump({"coordination": CONSUL}))
     expected = {"consul": {"url": "https://127.0.0.1:8501"}} if "--consul-config" in options else CONSUL
     assert (init(options, PATRONIS_ETCD), coordination(), Path("out/etcd.password").exists()) == (0, expected, False)
 
@@ -94,5 +92,5 @@ def test_agents_list_every_etcd_server(options: str, servers: list[str], hosts: 
     ],
 )
 def test_unusable_options_write_nothing(options: str) -> None:
-    Path("answers.yaml").write_text(yaml.safe_dump({"coordination": CONSUL}), encoding="utf-8")
+    Path("answers.yaml").write_text(yaml.safe_dump({"coordination": CONSUL}))
     assert (init(options), sorted(path.name for path in Path().iterdir())) == (64, ["answers.yaml", "patroni.yml"])

@@ -1,7 +1,5 @@
 """The prefix and the certificates that `quorate init` gives an installation. tests/lab/installation has the real servers."""
 
-from __future__ import annotations
-
 import os
 import pwd
 import shutil
@@ -39,7 +37,7 @@ def on_an_empty_host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def connection() -> dict[str, Any]:
-    (keys,) = yaml.safe_load(CONFIGURATION.read_text(encoding="utf-8"))["coordination"].values()
+    (keys,) = yaml.safe_load(CONFIGURATION.read_text())["coordination"].values()
     return keys
 
 
@@ -62,7 +60,7 @@ def test_two_installations_get_different_prefixes_below_the_default() -> None:
         shutil.rmtree("out", ignore_errors=True)
         assert init("--etcd a:2379 --etcd-policy user.sh") == 0
         prefixes.add(connection()["prefix"])
-        assert f"readwrite {connection()['prefix']}/\n" in Path("user.sh").read_text(encoding="utf-8")
+        assert f"readwrite {connection()['prefix']}/\n" in Path("user.sh").read_text()
     assert [prefix.partition("/")[0] for prefix in prefixes] == ["quorate"] * 2
 
 
@@ -81,10 +79,10 @@ def test_second_run_changes_nothing(kind: str, second: str) -> None:
 def test_installation_of_an_earlier_release_stays_open_and_keeps_the_default_prefix(kind, remains, capsys) -> None:
     assert init(f"{THREE} --coordinator {kind}") == 0
     Path("out/coordinator.prefix").unlink()
-    CONFIGURATION.write_text(f"{MARKER}\ncoordination: {{{kind}: {{}}}}\n", encoding="utf-8")
+    CONFIGURATION.write_text(f"{MARKER}\ncoordination: {{{kind}: {{}}}}\n")
     server_file = SERVER_FILES[kind] if remains == "everything" else credentials.INSTALLED_SETTINGS[kind]
     server_file.parent.mkdir(exist_ok=True)
-    server_file.write_text(f"{MARKER}\n", encoding="utf-8")
+    server_file.write_text(f"{MARKER}\n")
     if remains != "everything":
         CONFIGURATION.unlink()
     assert (init(SERVERS[kind]), [*connection()]) == (0, ["url"])
@@ -94,7 +92,7 @@ def test_installation_of_an_earlier_release_stays_open_and_keeps_the_default_pre
 
 def test_copy_of_a_host_does_not_pass_its_secrets_to_other_hosts(capsys) -> None:
     assert init(SERVERS["etcd"]) == 0
-    CONFIGURATION.write_text(CONFIGURATION.read_text(encoding="utf-8").replace("192.0.2.", "198.51.100."), encoding="utf-8")
+    CONFIGURATION.write_text(CONFIGURATION.read_text().replace("192.0.2.", "198.51.100."))
     before = files()
     assert init(SERVERS["etcd"]) == 64
     assert "belongs to an installation on other hosts" in capsys.readouterr().err
@@ -106,7 +104,7 @@ def test_servers_that_are_added_by_a_second_run_are_closed() -> None:
 
 
 def test_answered_prefix_is_used_and_kept() -> None:
-    Path("answers.yaml").write_text("coordination: {consul: {prefix: shop}}", encoding="utf-8")
+    Path("answers.yaml").write_text("coordination: {consul: {prefix: shop}}")
     assert (init("--answers answers.yaml"), init(""), connection()["prefix"]) == (0, 0, "shop")
 
 
@@ -115,7 +113,7 @@ def test_other_servers_do_not_get_the_certificate() -> None:
 
 
 def test_another_ca_in_the_answers_writes_nothing() -> None:
-    Path("answers.yaml").write_text("coordination: {etcd: {ca: /etc/ssl/own.pem}}", encoding="utf-8")
+    Path("answers.yaml").write_text("coordination: {etcd: {ca: /etc/ssl/own.pem}}")
     assert (init(f"{SERVERS['etcd']} --answers answers.yaml"), Path("out").exists()) == (64, False)
 
 
@@ -132,8 +130,8 @@ def test_lost_key_is_not_replaced_by_another_ca(content: str | None, capsys) -> 
 @each_kind
 def test_server_on_a_new_address_gets_a_lasting_certificate_that_no_other_user_can_read(kind, monkeypatch) -> None:
     assert init(SERVERS[kind]) == 0
-    moved = SERVER_FILES[kind].read_text(encoding="utf-8").replace("192.0.2.12", "[2001:db8::22]")
-    credentials.INSTALLED_SETTINGS[kind].write_text(moved, encoding="utf-8")
+    moved = SERVER_FILES[kind].read_text().replace("192.0.2.12", "[2001:db8::22]")
+    credentials.INSTALLED_SETTINGS[kind].write_text(moved)
     for name in (credentials.CA, credentials.CA_KEY):  # as after a copy through Windows
         Path("out", name).write_bytes(b"\xef\xbb\xbf" + Path("out", name).read_bytes().replace(b"\n", b"\r\n"))
     assert install_certificate(kind, monkeypatch) == 0

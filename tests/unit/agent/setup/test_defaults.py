@@ -1,7 +1,5 @@
 """Tests the defaults that are added to a quorate.yaml beyond what the imported files contain."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from agent.configuration.loader import parse

@@ -1,7 +1,5 @@
 """Tests detecting what runs on this host. tests/integration/setup/test_init.py does so with a real Postgres."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests merging several imported files into one draft."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.setup.draft import Draft

@@ -1,7 +1,5 @@
 """Tests Reading, which holds the settings of an imported file under the keys of quorate.yaml."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.setup.import_result import NOT_IMPORTED, ImportResult, Remark, host_and_port, to_name

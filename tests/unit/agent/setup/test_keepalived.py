@@ -1,7 +1,5 @@
 """Tests importing keepalived.conf."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Each form of `quorate init` in a user's Git repository."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from pathlib import Path
@@ -35,7 +33,7 @@ def repository(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("PATH", str(tmp_path))  # without Docker
     for name, text in FILES.items():
-        Path(name).write_text(text, encoding="utf-8")
+        Path(name).write_text(text)
 
 
 def contents() -> dict[Path, bytes]:
@@ -48,14 +46,14 @@ def test_git_would_commit_no_secret(arguments: str, answers: str) -> None:
     subprocess.run([GIT, "init", "--quiet"], check=True, timeout=60)
     assert run(["init", *arguments.split(), *answers.split()]) == 0
     for directory in Path().rglob("secrets"):
-        (directory / "own").write_text("Sesame-7", encoding="utf-8")
-    Path(".env").write_text(FILES[".env"].replace("Sesame-1", "Sesame-6"), encoding="utf-8")
+        (directory / "own").write_text("Sesame-7")
+    Path(".env").write_text(FILES[".env"].replace("Sesame-1", "Sesame-6"))
     assert run(["init", *arguments.split()]) == 0  # leaves backups
     added = subprocess.check_output([GIT, "ls-files", "--others", "--exclude-standard"], text=True, timeout=60).split()
     secrets = [b"Sesame", *(path.read_bytes().strip() for pattern in ("*.token", "*.key", "*.password") for path in Path().rglob(pattern))]
     assert [name for name in added if any(secret in Path(name).read_bytes() for secret in secrets)] == []
     assert answers or "quorate.yaml" in [Path(name).name for name in added]
-    assert Path(".gitignore").read_text(encoding="utf-8").startswith(FILES[".gitignore"])
+    assert Path(".gitignore").read_text().startswith(FILES[".gitignore"])
 
 
 def secrets_in_context(ignore_file: str) -> list[str]:
@@ -86,7 +84,7 @@ def secrets_in_context(ignore_file: str) -> list[str]:
 def test_no_build_context_has_a_secret(service: str, files: dict[str, str]) -> None:
     Path("ci").mkdir()
     for name, text in (files | {"compose.yaml": f"{FILES['compose.yaml']}  app: {{{service}}}\n"}).items():
-        Path(name).write_text(text, encoding="utf-8")
+        Path(name).write_text(text)
     assert run(["init", *STACK.split(), "--answers", "answers.yaml"]) == 0
     ignore_files = {".dockerignore", *(name for name in files if name.endswith("ignore"))}
     assert {name: secrets_in_context(name) for name in ignore_files} == {name: [] for name in ignore_files}
@@ -98,7 +96,7 @@ def test_no_build_context_has_a_secret(service: str, files: dict[str, str]) -> N
 
 def test_context_above_the_compose_file_has_no_secret() -> None:
     Path("deploy").mkdir()
-    Path("deploy/compose.yaml").write_text("services: {app: {build: .., expose: [80]}}\n", encoding="utf-8")
+    Path("deploy/compose.yaml").write_text("services: {app: {build: .., expose: [80]}}\n")
     assert run(["init", "--from", "deploy/compose.yaml"]) == 0
     assert secrets_in_context(".dockerignore") == []
 
@@ -130,7 +128,7 @@ def test_project_that_builds_nothing_gets_no_dockerignore() -> None:
 )
 def test_users_file_is_not_replaced_and_nothing_is_written(arguments: str, name: str) -> None:
     Path(name).parent.mkdir(exist_ok=True)
-    Path(name).write_text("defaults: {every: 9s}  # ours\n", encoding="utf-8")
+    Path(name).write_text("defaults: {every: 9s}  # ours\n")
     before = contents()
     assert run(["init", *arguments.split()]) == 78
     assert contents() == before

@@ -1,7 +1,5 @@
 """Tests importing patroni.yml and its cluster-wide settings."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

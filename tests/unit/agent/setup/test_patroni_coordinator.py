@@ -1,7 +1,5 @@
 """Tests importing Patroni's etcd sections. test_patroni.py covers its Consul section."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests the generated roles and pg_hba.conf entries. tests/integration/setup/test_init.py applies them to a real Postgres."""
 
-from __future__ import annotations
-
 from agent.setup.postgres_roles import BEGIN, END, pg_hba_entries, role_script, roles_in, with_pg_hba_entries
 
 SECTION = {

@@ -1,7 +1,5 @@
 """Tests rendering quorate.yaml as text."""
 
-from __future__ import annotations
-
 from agent.configuration.parsing.document import read_document
 from agent.setup.import_result import Keys
 from agent.setup.render import WIDTH, render_configuration

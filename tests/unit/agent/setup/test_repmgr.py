@@ -1,7 +1,5 @@
 """Tests importing repmgr.conf, and the variables of container images that run repmgr."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

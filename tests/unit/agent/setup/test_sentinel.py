@@ -1,7 +1,5 @@
 """Tests importing sentinel.conf. tests/integration/setup/test_init.py uses a file that a real Sentinel rewrote."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

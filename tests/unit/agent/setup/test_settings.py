@@ -1,7 +1,5 @@
 """Tests Settings, which tracks which settings of another tool's file were read and which are left over."""
 
-from __future__ import annotations
-
 from agent.setup.settings import Settings
 
 FILE = {"name": " pg1 ", "tags": {"nosync": "false", "clonefrom": "yes"}, "log": {"level": "INFO", "dir": "/x"}, "hosts": ["a", "b "]}

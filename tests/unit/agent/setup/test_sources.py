@@ -1,7 +1,5 @@
 """Tests that apply to every import format: different encodings, templates, and damaged or oversized input."""
 
-from __future__ import annotations
-
 import re
 import resource
 import subprocess

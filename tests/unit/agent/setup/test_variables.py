@@ -1,7 +1,5 @@
 """Tests importing environment files and Compose files."""
 
-from __future__ import annotations
-
 import shlex
 from pathlib import Path
 

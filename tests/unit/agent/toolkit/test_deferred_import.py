@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import subprocess
 import sys
 
@@ -15,4 +13,4 @@ print("wave" in sys.modules, consul.Consul.__name__, "requests" in sys.modules)
 
 def test_transport_of_py_consul_is_loaded_only_if_a_plugin_uses_it() -> None:
     output = subprocess.run([sys.executable, "-c", SCRIPT], check=True, capture_output=True, text=True, timeout=WAIT_LIMIT_S).stdout
-    assert output.splitlines() == [str(sys.version_info < (3, 15)), "True Consul True"]
+    assert output.splitlines() == ["False", "True Consul True"]

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Coroutine
 from typing import Any
@@ -7,8 +5,8 @@ from unittest.mock import patch
 
 import pytest
 
-from tests.simulator.loop import VirtualLoop
 from agent.toolkit.polling import Polling, until_tick_s
+from tests.simulator.loop import VirtualLoop
 from tests.unit.agent.node_harness import ShiftedClock
 
 SCHEDULES = pytest.mark.parametrize(

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import asyncio
 import logging
 import os
@@ -16,12 +14,12 @@ from tests.polling import WAIT_LIMIT_S, eventually_async
 
 def replace_file(file: Path, text: str) -> None:
     """Replace the file atomically, as a tool that rotates secrets does."""
-    (file.parent / "new").write_text(text, encoding="utf-8")
+    (file.parent / "new").write_text(text)
     os.replace(file.parent / "new", file)  # noqa: PTH105 - clearer than Path.replace here
 
 
 def read_number(file: Path) -> int:
-    return int(file.read_text(encoding="utf-8"))
+    return int(file.read_text())
 
 
 def test_file_is_read_again_only_when_it_changes(tmp_path: Path) -> None:

@@ -1,7 +1,5 @@
 """Tests the parsing of times that operators enter."""
 
-from __future__ import annotations
-
 import contextlib
 from collections import defaultdict
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Tests splitting configuration lines into words."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """The watchdog keeps its netlink socket open for its whole life. Tests close it afterwards."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

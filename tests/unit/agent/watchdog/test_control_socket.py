@@ -1,7 +1,5 @@
 """Tests of the watchdog's control socket. No client can block it or crash it."""
 
-from __future__ import annotations
-
 import os
 import socket
 import struct

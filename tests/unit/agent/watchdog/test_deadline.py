@@ -1,7 +1,5 @@
 """Tests of each rule for the watchdog's deadline, and a state machine that applies them in any order."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import settings
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Tests of the hardware watchdog device, which resets the host. A named pipe replaces it, because no test can use a real one."""
 
-from __future__ import annotations
-
 import ctypes
 import fcntl
 import os

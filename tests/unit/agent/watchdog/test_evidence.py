@@ -1,7 +1,5 @@
 """Tests of how the watchdog decides whether Postgres is writable without a query, with a fake data directory and real processes."""
 
-from __future__ import annotations
-
 import os
 import struct
 import subprocess

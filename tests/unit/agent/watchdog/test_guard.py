@@ -1,7 +1,5 @@
 """Tests of the guard and its groups, with real processes, real clocks and a fake data directory."""
 
-from __future__ import annotations
-
 import os
 import struct
 import subprocess

@@ -1,7 +1,5 @@
 """Tests of groups other than Postgres: real processes in a directory, and addresses whose presence is faked."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Tests of when a group allows keepalives to the device that resets the host."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.watchdog.deadline import NANOSECONDS, Moment, Target

@@ -1,7 +1,5 @@
 """Tests of the watchdog's use of the host: the clocks, logging that never blocks or fails, and supervisor notifications."""
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Iterator

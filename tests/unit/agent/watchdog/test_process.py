@@ -1,7 +1,5 @@
 """Tests of killing real processes: whole trees, forking and stopped processes, and never unrelated ones."""
 
-from __future__ import annotations
-
 import errno
 import os
 import signal

@@ -1,7 +1,5 @@
 """Real processes that the observer may not inspect. It runs in a thread, because capabilities belong to a thread."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -1,7 +1,5 @@
 """Tests of the watchdog's messages. Valid ones survive encoding and decoding, and all others are rejected."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

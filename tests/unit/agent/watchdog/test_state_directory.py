@@ -1,7 +1,5 @@
 """Tests of the watchdog's state directory: one watchdog per directory, a private socket, and state that survives a restart."""
 
-from __future__ import annotations
-
 import os
 import socket
 import stat
@@ -243,4 +241,4 @@ def test_target_kind_is_omitted_for_postgres_so_that_older_watchdogs_can_read_th
     groups = {"pg": Target("/data", 5, 0.5), "edge": Target("", 5, 0.5, ("192.0.2.100/24",), "addresses")}
     state_dir.save_groups(groups)
     assert state_dir.read_groups() == (groups, [])
-    assert (tmp_path / GROUPS_FILE).read_text(encoding="utf-8").count('"kind"') == 1
+    assert (tmp_path / GROUPS_FILE).read_text().count('"kind"') == 1

@@ -1,7 +1,5 @@
 """Tests of the kinds of target, with real processes in a directory and in a cgroup, and real addresses."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Iterator

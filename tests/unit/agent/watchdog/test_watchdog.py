@@ -1,7 +1,5 @@
 """Tests of the watchdog process: its arguments, its imports, and what does and does not make it exit."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import functools
@@ -135,7 +133,7 @@ import json; print(json.dumps(sorted(sys.modules)))
     assert {name for name in ours if not name.startswith("agent.watchdog")} == {"agent", "agent.__main__"}
     assert not {name.partition(".")[0] for name in modules} - {"agent", "__main__"} - set(sys.stdlib_module_names)
     heavy = {"asyncio", "argparse", "pathlib", "dataclasses", "logging", "subprocess", "threading", "inspect", "urllib"}
-    needed_by_ctypes = {"threading"} if sys.version_info >= (3, 14) else set()
+    needed_by_ctypes = {"threading"}
     assert heavy & set(modules) <= needed_by_ctypes
 
 

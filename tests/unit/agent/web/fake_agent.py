@@ -1,7 +1,5 @@
 """A fake agent whose API responses a test can set, the real server around it, and a small HTTP client."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from contextlib import asynccontextmanager

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import re
 from importlib.resources import files
 
@@ -37,6 +35,6 @@ async def test_assets_use_no_external_urls_and_never_render_data_as_html(name: s
 @pytest.mark.parametrize("name", sorted(set(SCRIPTS) - {"charts.js"}))
 def test_scripts_read_only_the_views_and_compute_no_figure(name: str) -> None:
     """A figure that the page needs belongs in agent/web/views. Only the charts do arithmetic on one, to place it."""
-    text = files("agent.web").joinpath("static", name).read_text(encoding="utf-8")
+    text = files("agent.web").joinpath("static", name).read_text()
     assert not re.findall(r"toFixed|toPrecision|NumberFormat|Math\.floor|\.reduce\(|\.\w+_(?:s|bytes|ratio) [-+*/<>]|wall_s [-+<>]", text)
     assert not re.findall(r"/api/v1/(?:status|overview|history|checks|groups)", text)

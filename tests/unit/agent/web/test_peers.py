@@ -1,7 +1,5 @@
 """Tests which hand-built requests the failsafe peer endpoint of a real server accepts."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field, replace
 

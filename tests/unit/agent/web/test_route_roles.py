@@ -1,7 +1,5 @@
 """The role that each route requires. A new route fails this test until it is listed here."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Responses that a real API server cannot be made to give on demand. tests/integration has the tests with a real one."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

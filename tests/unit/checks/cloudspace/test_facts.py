@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import pytest
 
 from checks.base import Facts, Status

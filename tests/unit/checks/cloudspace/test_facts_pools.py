@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 from checks.cloudspace.facts import DEFAULT_POOL, Cluster, Node, ProviderFacts, ProviderPool, pools_of
 
 TWO_POOLS = Cluster(0.0, (Node("a", "id-1"), Node("b", "id-1", is_ready=False), Node("c", "other")))

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 from checks.base import RunLog
 from checks.cloudspace.facts import ProviderFacts
 from checks.cloudspace.provider import CachedProvider, Provider, ProviderState

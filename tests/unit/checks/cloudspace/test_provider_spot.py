@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import json
 from pathlib import Path
 
@@ -61,7 +59,7 @@ def test_latest_preemption_notice_per_server_is_read_even_from_a_long_file(tmp_p
     file = tmp_path / "notices"
     assert read_notices(None) == read_notices(file) == ()
     later = {**NOTICE, "Time": "2026-10-05T10:00:00Z"}
-    file.write_text("\n".join([json.dumps(NOTICE)] * (2 * NOTICES_TAIL_BYTES // 80) + [json.dumps(later)]), encoding="utf-8")
+    file.write_text("\n".join([json.dumps(NOTICE)] * (2 * NOTICES_TAIL_BYTES // 80) + [json.dumps(later)]))
     assert [notice.time.hour for notice in read_notices(file)] == [10]
     with pytest.raises(ProbeFailed, match=r"notices_file .*: Is a directory"):
         read_notices(tmp_path)

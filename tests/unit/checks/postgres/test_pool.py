@@ -1,7 +1,5 @@
 """Tests that need no server. The others are in tests/integration/checks/test_postgres_connection_reuse.py."""
 
-from __future__ import annotations
-
 import pytest
 from pydantic import SecretStr
 

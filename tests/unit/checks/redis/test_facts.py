@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import pytest
 
 from checks.redis.facts import LinkFacts, MemoryFacts, ReplicaFacts, Role, parse_info

@@ -1,7 +1,5 @@
 """How the client interprets a server's replies. tests/integration/checks/test_sentinel.py queries real Sentinels."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import pytest
 
 from agent.toolkit.clients.http_response import HttpResponse

@@ -1,7 +1,5 @@
 """Tests the exploration of interleavings."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests the keys that identify states during the exploration of interleavings."""
 
-from __future__ import annotations
-
 from agent.coordination.coordinator import Snapshot
 from agent.decision.transaction import Entry
 from agent.toolkit.instant import Instant

@@ -84,6 +84,6 @@ def test_config_option_is_accepted_instead_of_the_file_argument(command: str, op
 @pytest.mark.parametrize(("prefix", "warnings"), [("./quorate", 1), ("a/../b", 1), ("team.a/..b", 0)])
 def test_prefix_that_consul_would_redirect_is_reported_and_not_fatal(tmp_path: Path, prefix: str, warnings: int) -> None:
     file = tmp_path / "quorate.yaml"
-    file.write_text(f"coordination: {{consul: {{prefix: {prefix}}}}}\nnodes: {{a: {{address: 192.0.2.1}}}}\n", encoding="utf-8")
+    file.write_text(f"coordination: {{consul: {{prefix: {prefix}}}}}\nnodes: {{a: {{address: 192.0.2.1}}}}\n")
     result = runner.invoke(app, ["check", str(file)])
     assert (result.exit_code, result.stderr.count("coordination.consul.prefix")) == (0, warnings)

@@ -1,7 +1,5 @@
 """Tests `quorate doctor` on configuration files, against an agent's API, and against a real Consul."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`quorate init` without a database. With one: tests/integration/setup/test_init.py."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

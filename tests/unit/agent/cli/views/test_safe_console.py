@@ -1,7 +1,5 @@
 """Control characters in what an agent sends, such as a reason that an earlier version stored, never reach the terminal."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

@@ -113,7 +113,7 @@ def test_encoding_and_line_endings_do_not_change_the_configuration(tmp_path: Pat
 )
 def test_machine_generated_file_gives_the_same_configuration(serialize: Callable[[Tree], str]) -> None:
     """Templates, spreadsheets and inventories quote every value, or write the whole file as JSON."""
-    text = (Path(__file__).parents[5] / "config/quorate.yaml").read_text(encoding="utf-8")
+    text = (Path(__file__).parents[5] / "config/quorate.yaml").read_text()
     assert effective_configuration(parse(serialize(read_document(text, {}).values), "f", {})) == effective_configuration(
         parse(text, "f", {})
     )

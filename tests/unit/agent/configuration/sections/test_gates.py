@@ -1,7 +1,5 @@
 """Tests how valid gates become specs for the decision core. Invalid gates are covered by the examples bad/gate* and bad/ha*."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.configuration.loader import parse

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import pytest
 
 from agent.configuration.references.notification_references import is_webhook_url

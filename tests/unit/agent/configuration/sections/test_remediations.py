@@ -1,7 +1,5 @@
 """Tests how remediations become specs for the decision core, and which ones are rejected."""
 
-from __future__ import annotations
-
 import pytest
 
 from agent.configuration.loader import parse

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import os
 from pathlib import Path
 
@@ -15,7 +13,7 @@ HTTPS = ("https://127.0.0.1:8501",)
 
 def replace_file(file: Path, text: str) -> Path:
     """Replace the file atomically, as a tool that rotates secrets does."""
-    (file.parent / "new").write_text(text, encoding="utf-8")
+    (file.parent / "new").write_text(text)
     os.replace(file.parent / "new", file)  # noqa: PTH105 - clearer than Path.replace here
     return file
 

@@ -1,7 +1,5 @@
 """Tests how the client handles faulty Consul addresses. tests/contract and test_coordinator.py test against a real Consul."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import gzip

@@ -1,7 +1,5 @@
 """Tests the Consul coordinator beyond the contract (tests/contract): identity, unreadable prefixes, blocking queries and description."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import subprocess
@@ -28,7 +26,7 @@ from tests.unit.agent.coordination.scripted_server import HANG, Reply, scripted_
 pytestmark = pytest.mark.slow
 
 TIMEOUT_S = 5.0
-POLICY = (Path(__file__).parents[5] / "config" / "consul" / "policy.hcl").read_text(encoding="utf-8")
+POLICY = (Path(__file__).parents[5] / "config" / "consul" / "policy.hcl").read_text()
 SET = Operation(Verb.SET, "pg/key", value=b"1")
 ONE_KEY = Reply(body='[{"Key": "quorate/pg/key", "Value": "MQ==", "ModifyIndex": 7}]')
 NOT_FOUND = Reply(404, "")

@@ -1,7 +1,5 @@
 """Tests the path, parameters and body of each Consul request, and the parsing of its response."""
 
-from __future__ import annotations
-
 import base64
 import json
 

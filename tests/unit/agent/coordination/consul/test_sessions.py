@@ -1,7 +1,5 @@
 """Tests on a real Consul how sessions are created and renewed, and which orphaned sessions are destroyed."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator

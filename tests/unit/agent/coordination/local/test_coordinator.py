@@ -1,7 +1,5 @@
 """Tests what is specific to the local coordinator: deadlines, the watcher thread, and a deleted or replaced file."""
 
-from __future__ import annotations
-
 import asyncio
 import sqlite3
 import threading

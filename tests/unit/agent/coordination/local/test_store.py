@@ -1,7 +1,5 @@
 """Tests what the contract suite cannot observe: size limits, disk errors, and cancellation just before COMMIT."""
 
-from __future__ import annotations
-
 import resource
 import sqlite3
 from collections.abc import Iterator

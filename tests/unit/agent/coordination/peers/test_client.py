@@ -1,7 +1,5 @@
 """Tests the peer client against servers on loopback: real agent APIs, and servers that impersonate one."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping

@@ -3,8 +3,6 @@
 It doubles each time and lasts an hour at most. At the limit, only an operator can end it.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from agent.decision.election import cooldown

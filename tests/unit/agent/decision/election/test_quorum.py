@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import pytest
 
 from agent.decision.election.quorum import counted_votes, is_fresh, votes_needed, votes_to_force

@@ -1,7 +1,5 @@
 """Only a live voter of the record can veto, with a recent sighting of the primary of the epoch in question."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Plans, refusals and advice for `failover`, `recover` and `reinit`. The simulator tests how orders are carried out."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Tests of the acknowledged position: what a renewal records, and which members it keeps from being promoted."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """When a Redis group in `sync` holds no replies, and what `status` then says. The simulator tests the elections."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests when a former primary disconnects its clients, over an hour in which the leader's routes are right or wrong."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Tests when a file system counts as nearly full or full."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from agent.engines.postgres.reader import MIN_FREE_BYTES, DiskSpace

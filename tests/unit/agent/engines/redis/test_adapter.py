@@ -1,7 +1,5 @@
 """Tests the adapter without a server. tests/integration/redis/test_failover.py tests it with three."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

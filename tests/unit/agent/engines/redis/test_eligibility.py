@@ -1,7 +1,5 @@
 """Tests eligibility without a server. tests/integration/redis/test_data_loss.py uses real ones."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

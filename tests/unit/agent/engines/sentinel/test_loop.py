@@ -1,7 +1,5 @@
 """Tests the loop with scripted Sentinel replies. tests/integration/redis/test_sentinel.py uses real Sentinels."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests how the state of a Sentinel group is derived from the Sentinels' reports."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 from agent.configuration.sections.instances import Sentinel
 from agent.engines.sentinel.servers import RedisServers
 from tests.servers.misbehaving import answering

@@ -1,7 +1,5 @@
 """Tests how the watch interprets replies and failures. tests/integration/redis/test_sentinel.py uses real Sentinels."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Tests the service adapter with real programs, each in its own directory."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

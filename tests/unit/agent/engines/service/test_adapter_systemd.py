@@ -4,8 +4,6 @@ A fake systemctl represents the job as a file, and the unit's processes are foun
 reports the unit as started once the process exists, a moment before the process enters that directory.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable, Iterator

@@ -3,8 +3,6 @@
 tests/integration/failover/test_service_container.py uses real Docker.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 from agent.engines.service.health import STARTUP_GRACE_S, Health
 from agent.toolkit.instant import NANOSECONDS, Instant
 from checks.base import Status

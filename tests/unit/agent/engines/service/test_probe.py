@@ -1,7 +1,5 @@
 """Tests probing another member's service, against real servers on loopback."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import threading

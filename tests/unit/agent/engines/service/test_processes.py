@@ -1,7 +1,5 @@
 """Tests how a systemd unit's cgroup is found, and which units are refused. A script replaces systemctl."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from pathlib import Path
@@ -38,7 +36,7 @@ GUARD = Guard(lambda: None, _ignore_step)
 )
 def test_cgroup_of_a_unit_is_derived_from_its_name(tmp_path: Path, unit: str, cgroup: str) -> None:
     mounts = tmp_path / "mountinfo"
-    mounts.write_text(MOUNTS, encoding="utf-8")
+    mounts.write_text(MOUNTS)
     assert cgroup_of(unit, mounts, {}) == Path("/sys/fs/cgroup/unified") / cgroup
     section = ServiceSection.model_validate({"runs": "everywhere", "unit": unit})
     target = target_of(section, 0.5)

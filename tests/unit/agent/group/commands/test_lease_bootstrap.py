@@ -1,7 +1,5 @@
 """Tests of the bootstrap with a primary that is already running: how the watchdog guards it, whatever the outcome of the write."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

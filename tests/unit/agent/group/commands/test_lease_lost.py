@@ -1,7 +1,5 @@
 """Tests of lease writes after a loss: a missing key, a lost state directory, or a request that was delivered twice."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

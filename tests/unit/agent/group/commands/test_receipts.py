@@ -3,8 +3,6 @@
 It is written only while the service is proven to be fenced, and never by an agent that could resume the old lease.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

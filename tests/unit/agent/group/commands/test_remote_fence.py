@@ -1,7 +1,5 @@
 """Tests of the remote fence command: which node it fences, and how it reports a failure."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 import pytest

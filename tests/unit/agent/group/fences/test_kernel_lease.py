@@ -1,7 +1,5 @@
 """Tests of the kernel fence against the real packet filter, in a separate network namespace."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import threading

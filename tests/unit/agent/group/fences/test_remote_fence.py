@@ -1,7 +1,5 @@
 """Tests of the action that each remote fencing method runs, with its placeholders filled in."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests of the agent's watchdog client, against a real watchdog and against fakes that reply wrongly, hang or disconnect."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

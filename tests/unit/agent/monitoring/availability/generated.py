@@ -4,8 +4,6 @@ Time advances in minutes. Each check has outages, slow periods and unknown ones,
 one. The agent is down twice, and the clock is set back by an hour and forward by two.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import dataclass, field

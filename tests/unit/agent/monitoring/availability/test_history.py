@@ -1,7 +1,5 @@
 """Tests of recording and storing availability, with a real SQLite file."""
 
-from __future__ import annotations
-
 import base64
 import re
 import sqlite3

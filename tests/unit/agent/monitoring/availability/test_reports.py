@@ -1,7 +1,5 @@
 """Tests of the pure parts of a report: periods, objectives, groups that several nodes have observed, and CSV."""
 
-from __future__ import annotations
-
 import csv
 import io
 import re

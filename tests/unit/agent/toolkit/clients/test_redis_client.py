@@ -1,7 +1,5 @@
 """The guarantees that quorate needs from redis-py, over real sockets."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """test_redis_client.py and test_docker_engine.py test the relay with the libraries that use it."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 

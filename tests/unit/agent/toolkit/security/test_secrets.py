@@ -26,7 +26,7 @@ def test_missing_password_file_gives_a_clear_error(tmp_path: Path) -> None:
 @pytest.mark.parametrize(("mode", "warned"), [(0o600, False), (0o640, False), (0o644, True), (0o602, True)])
 def test_password_file_accessible_to_all_users_gives_a_warning(tmp_path: Path, mode: int, warned: bool) -> None:
     file = tmp_path / "password"
-    file.write_text("hunter2", encoding="utf-8")
+    file.write_text("hunter2")
     file.chmod(mode)
     warning = permission_warning(file)
     assert (warning is not None) == warned

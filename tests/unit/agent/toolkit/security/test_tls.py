@@ -1,7 +1,5 @@
 """Real handshakes between the client and server contexts."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import ssl
@@ -69,7 +67,7 @@ async def test_handshake_succeeds_or_fails_according_to_the_verification_setting
 
 
 async def test_a_ca_without_key_usage_is_accepted_from_inline_data(tmp_path: Path) -> None:
-    """`openssl req -x509` makes such a CA. The default context of Python 3.13 rejects it."""
+    """`openssl req -x509` makes such a CA. Python's default context rejects it."""
     ca = trustme.CA()
     original_ca = x509.load_pem_x509_certificate(ca.cert_pem.bytes())
     key = serialization.load_pem_private_key(ca.private_key_pem.bytes(), None)

@@ -1,7 +1,5 @@
 """Tests which capabilities a process keeps and its children inherit. A user namespace provides capabilities without root."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The fallbacks of toolkit/system/linux.py and watchdog/linux.py, on a Python from which the calls are removed."""
 
-from __future__ import annotations
-
 import errno
 import os
 import signal

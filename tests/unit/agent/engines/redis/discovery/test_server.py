@@ -1,7 +1,5 @@
 """The Sentinel port as redis-py and raw clients see it. tests/lab/libraries has the other libraries and real failovers."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import time

@@ -32,7 +32,7 @@ SKIPS = re.compile(
 SKIP_MODULE = "tests/plugins/left_out.py"
 CHOWN_FUNCTIONS = re.compile(r"(os|shutil)\.[fl]?chown")
 MAY_CHOWN = ("actions/ownership.py", "tests/servers/ownership.py")
-MAY_SLEEP = ("tests/polling.py", "tests/lab/", "tests/simulator/")
+MAY_SLEEP = ("tests/polling.py", "tests/lab/", "tests/stored/save.py", "tests/simulator/")
 MAY_COUNT_SLEEPS = {
     "actions/postgres/replication.py:is_done": "a number of samples of the WAL receiver is the evidence",
     "actions/postgres/settings.py:has_replayed_all": "a number of samples of the startup process is the evidence",

@@ -189,6 +189,8 @@ class Inventory:
     usage: tuple[tuple[str, int], ...] = ()
     """How much of each limit among the `settings` is in use. A heartbeat has it only with them."""
     server_version: tuple[int, ...] = ()
+    data_format: int = 0
+    """The version of Redis's snapshots, or 0 if unknown. Only agents of 0.6.0 read it, to rank the candidates."""
     is_valkey: bool = False
     min_replicas: int = 0
     """How many replicas a Redis would need to accept writes as the primary."""

@@ -38,6 +38,8 @@ MAX_USERS = 100
 MAX_PASSWORDS = 4
 MAX_DISABLED_COMMANDS = 100
 COMMANDS_PER_REQUEST = 20
+DATA_FORMATS = {(5, 0): 9, (7, 0): 10, (7, 2): 11, (7, 4): 12, (8, 6): 13, (8, 8): 14}
+"""The first release of Redis that writes each version of the RDB format."""
 CA_FILE = "tls-ca-cert-file"
 FILE_TIMEOUT_S = 1.0
 IGNORED_RULES = frozenset({"sanitize-payload", "skip-sanitize-payload", "resetchannels", "alldbs"})
@@ -116,7 +118,8 @@ def _with_info(inventory: Inventory, fields: Mapping[str, str]) -> Inventory:
         ("maxclients", int(fields.get("connected_clients", 0))),
         ("databases", max((int(name[2:]) for name in fields if re.fullmatch(r"db\d+", name)), default=0)),
     )
-    return replace(inventory, usage=usage, server_version=version, is_valkey=product == "valkey")
+    data_format = max((number for first, number in DATA_FORMATS.items() if product == "redis" and first <= version), default=0)
+    return replace(inventory, usage=usage, server_version=version, data_format=data_format, is_valkey=product == "valkey")
 
 
 async def _read_key(file: Path | None) -> bytes | None:

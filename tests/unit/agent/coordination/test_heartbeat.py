@@ -62,7 +62,7 @@ STORED = b"""
 "replay_lag_bytes":0,"inventory":{"logical_slots":["slot"],"physical_slots":[],"access_rules":[],"pending_restart":[],
 "settings_digest":"","settings":null,"redis":null,"switchover_warning":"","lowered_settings":[],"has_old_binary":false,
 "settings_warning":"","has_fallen_back":false,"edits_problem":"","rule_traits":[],"declared_settings":[],"usage":[],
-"server_version":[],"is_valkey":false,"min_replicas":0,"files":null,"disabled_commands":null},
+"server_version":[],"data_format":0,"is_valkey":false,"min_replicas":0,"files":null,"disabled_commands":null},
 "logical_slots":{"failover":["slot"],"awaited":[],"is_managed":false},
 "is_shutting_down":true,"max_lag_bytes":9,"recollection":{"epoch":1,"timeline":2,"nodes":["pg1"],"wrote_to":null,"was_primary":false,
 "leads":false,"went_back":false,"is_empty":false},"consent":"order","diverged":{"sentence":"diverged","fork":null,"extra_bytes":null,

@@ -128,10 +128,11 @@ def _set_paused(action: str, reason: str, options: ClientOptions) -> None:
     for nodes in nodes_by_coordinator(configuration):
         try:
             not_paused = (HTTPStatus.CONFLICT,) if action == "resume" else ()
+            seen = Seen({"paused": _pause_of(client.among(nodes))}) if action == "resume" else None  # a late pause does no harm
             response = client.among(nodes).post(
-                f"/api/v1/remediations/{action}", {"who": operator_name(), "why": reason}, also_accept=not_paused
+                f"/api/v1/remediations/{action}", {"who": operator_name(), "why": reason}, seen=seen, also_accept=not_paused
             )
-            if response.status in not_paused and _is_paused(client.only(response.node)):
+            if response.status in not_paused and _pause_of(client.only(response.node)):
                 raise Refused(f"{response.node} refused the request: {response.sentence}")
             responses.append(response)
         except NoAgentReachable as error:
@@ -142,9 +143,9 @@ def _set_paused(action: str, reason: str, options: ClientOptions) -> None:
         raise Refused(f"{responses[0].node} refused the request: {responses[0].sentence}")
 
 
-def _is_paused(client: ApiClient) -> bool:
+def _pause_of(client: ApiClient) -> str:
     remediations = client.read(StatusDocument, "/api/v1/status").remediations
-    return remediations is not None and bool(remediations.paused)
+    return "" if remediations is None else remediations.paused
 
 
 @app.command(name="try")

@@ -84,7 +84,7 @@ def restore(
             "nothing was changed, because there is no terminal to confirm the restore. To confirm it, pass --yes --accept-data-loss"
         )
         raise Refused(command.plan().refusal or no_terminal)
-    job = command.run(reason, detach=detach, is_confirmed=is_confirmed, stops_at_question=stage_only)
+    job = command.for_current_leader().run(reason, detach=detach, is_confirmed=is_confirmed, stops_at_question=stage_only)
     if job.outcome is None and not (stage_only or detach):
         raise Refused("the restore was not confirmed, so the group is unchanged")
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import time
+from dataclasses import replace
 from typing import Annotated
 
 import typer
@@ -60,8 +61,9 @@ def rollout(
     command = JobCommand(split_client(options, options.configuration(), name), name, "rollout", set_parameters, options.output)
     if dry_run:
         command.dry_run()
-    else:
-        command.run(reason, detach=detach)
+    else:  # the new side is whichever has no traffic, so a late rollout could undo another change
+        seen = Seen(split_state(command.client.read(TrafficStatus, _path(name))), _path(name))
+        replace(command, seen=seen).run(reason, detach=detach)
 
 
 def _parse_steps(text: str) -> tuple[int, ...]:

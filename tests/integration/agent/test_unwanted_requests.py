@@ -1,20 +1,25 @@
 """A request acts only while it is wanted. Every changing route is tried on real agents, so a new one fails until it is listed here."""
 
+import asyncio
 import os
 import signal
 import time
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from pathlib import Path
+from typing import Any
 
 import pytest
 
+from agent.cli.api_client import ApiClient, ApiResponse
+from agent.cli.main import run as run_command
 from agent.coordination.peers.token_signing import STAMP_TTL_S
 from agent.reporting.metrics import Metrics
+from agent.reporting.status import StatusDocument
 from agent.web.access import Access
 from agent.web.server import make_app
 from tests.polling import eventually_async, holds_async
 from tests.servers.freezing import freeze
-from tests.servers.small_site import NODES, Site, response_of, small_site
+from tests.servers.small_site import NODES, TOKEN, Site, response_of, small_site
 from tests.unit.agent.web.fake_agent import FakeAgent
 
 JOB = "00000001"
@@ -123,6 +128,48 @@ async def test_requests_are_refused_if_the_state_is_not_the_one_that_they_name(s
     silence, _ = REQUESTS["/api/v1/silences"]
     wanted = silence | (await site.ask("n1", "/api/v1/stamp"))[1] | {"seen": {"shop": None}}
     assert [(await site.ask("n1", "/api/v1/silences", body))[0] for body in (wanted, wanted, silence)] == [200, 409, 200]
+
+
+@pytest.mark.extended
+@pytest.mark.timeout(600)
+async def test_commands_are_refused_if_a_colleague_acts_while_they_are_on_their_way(
+    site: Site, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    loop = asyncio.get_running_loop()
+    post = ApiClient.post
+    monkeypatch.setenv("QUORATE_TOKEN", TOKEN)
+
+    async def error_of(command: str, colleagues_command: str, has_changed: Callable[[StatusDocument], object]) -> str:
+        async def interfere() -> None:
+            await site.quorate("n1", *colleagues_command.split())
+            await site.until("n1", has_changed)
+
+        def late_post(*arguments: Any, **options: Any) -> ApiResponse:
+            asyncio.run_coroutine_threadsafe(interfere(), loop).result()
+            return post(*arguments, **options)
+
+        monkeypatch.setattr(ApiClient, "post", late_post)
+        await asyncio.to_thread(run_command, [*command.split(), "--config", str(site.agents.directory / "n1.yaml"), "--node", "n1"])
+        return capsys.readouterr().err
+
+    errors = [
+        await error_of("rollout shop --detach", "traffic shop --set green=100 --force", lambda status: status.traffic[0].serial),
+        await error_of("restore main --yes --accept-data-loss", "switchover main --yes", lambda status: status.groups[0].epoch > 1),
+        await error_of("remediation resume", "remediation pause", lambda status: status.remediations.paused),
+    ]
+    assert [error for error in errors if "the state has changed" not in error] == []
+
+
+@pytest.mark.extended
+@pytest.mark.timeout(600)
+async def test_job_that_is_requested_again_is_not_refused_for_what_it_has_changed(site: Site) -> None:
+    """A command repeats its request if the response is lost."""
+    before = await site.healthy_group("n1")
+    parameters = {"member": before.leader, "switchover": True}
+    restart = {"subject": "main", "kind": "restart", "identity": JOB, "parameters": parameters, "seen": {"epoch": before.epoch}}
+    assert (await site.ask("n1", "/api/v1/jobs", restart))[0] == 202
+    await site.until("n2", lambda status: status.groups[0].epoch != before.epoch)
+    assert [(await site.ask("n2", "/api/v1/jobs", restart | {"identity": identity}))[0] for identity in (JOB, "00000002")] == [202, 409]
 
 
 @pytest.mark.extended

@@ -1,4 +1,4 @@
-"""The shards of `make test-all`. Each is meant to take at most 30 minutes on two cores. `python -m tests.shards` lists their names.
+"""The shards of `make test-all`. Each is meant to take at most 30 minutes on two cores. `python -m tests.shards --list` names them.
 
 A test belongs to the first shard with a glob that matches its ID below tests/. The last shard takes the rest, so no test can be forgotten.
 The shards alternate between the oldest and the newest servers that docs/install.md names. Standard library only.
@@ -8,6 +8,7 @@ import sys
 from fnmatch import fnmatchcase
 from typing import NamedTuple
 
+from tests import steps
 from tests.install.versions import ENDS, End
 
 
@@ -73,6 +74,9 @@ SHARDS = {
     "rest": Shard(("*",)),
 }
 
+ON_REQUEST = ("first-run", "libraries", "kubernetes-downtime", "scenarios-large")
+"""These run only if they are named: the first after a change to the installation, and the others with `make bench`."""
+
 WITH_PGBACKREST = ("restores", "backups", "jobs", "failover", "routing", "monitoring", "integration", "scenarios-upgrades")
 """Debian 12's pgBackRest does not know the newest Postgres."""
 
@@ -87,6 +91,5 @@ def shard_of(test_id: str) -> str:
 
 
 if __name__ == "__main__":
-    if unknown := [name for name in sys.argv[1:] if name not in SHARDS]:
-        sys.exit(f"there is no shard {', '.join(unknown)}; expected one of: {', '.join(SHARDS)}")
-    sys.stdout.write("\n".join(sys.argv[1:] or SHARDS) + "\n")
+    options = ("-v", "--hypothesis-profile=thorough", "--durations=10")
+    sys.exit(steps.main([steps.Step(name, (*steps.PYTEST, f"--shard={name}", *options)) for name in SHARDS], on_request=ON_REQUEST))

@@ -19,7 +19,7 @@ jobs:
         with:
           persist-credentials: false
       - id: list
-        run: echo "names=$(python3 -m tests.shards | jq -Rnc '[inputs]')" >> "$GITHUB_OUTPUT"
+        run: echo "names=$(python3 -m tests.shards --list | jq -Rnc '[inputs]')" >> "$GITHUB_OUTPUT"
 
   test-all:
     needs: shards

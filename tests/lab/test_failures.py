@@ -182,7 +182,7 @@ def test_a_lab_that_cannot_start_exits_with_70(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("signal_number", [signal.SIGINT, signal.SIGTERM, signal.SIGKILL])
 def test_a_lab_that_is_interrupted_leaves_no_processes_mounts_or_files(signal_number: signal.Signals) -> None:
-    command = [sys.executable, "-m", "tests.lab", "run", str(SCENARIOS / "coordinator_down_60s.yaml"), *WITH_ETCD]
+    command = [sys.executable, "-m", "tests.lab", "run", str(SCENARIOS / "coordinator_down.yaml"), *WITH_ETCD]
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True, cwd=ROOT) as process:
         assert process.stderr is not None
         next(line for line in process.stderr if "the group" in line)

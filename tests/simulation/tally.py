@@ -1,4 +1,4 @@
-"""Runs many seeds and every mutant before a release, and records the clean runs in tests/bench/figures.md.
+"""Runs many seeds and every mutant, and records the clean runs in tests/bench/figures.md.
 
     python -m tests.simulation.tally [--runs 50000] [--seed 0] [--jobs J]
 

@@ -56,7 +56,8 @@ async def of_split(sources: Sources, subject: Subject) -> State | None:
 
 async def of_job_subject(sources: Sources, subject: Subject) -> State | None:
     """Return no state if the job has already started, because a request is repeated if its response is lost."""
-    name, seen = subject.get("subject"), subject.get("seen")
+    name = subject.get("subject")
+    seen = subject.get("seen")
     state = await of_group(sources, {"group": name}) or await of_split(sources, {"name": name})
     has_changed = state is not None and isinstance(seen, dict) and refusal_of(seen, state)
     return None if has_changed and "identity" in subject and await of_job(sources, subject) else state

@@ -3,7 +3,7 @@
 Only the selected context, its cluster and its user are validated. File names are relative to the kubeconfig's directory. Every problem
 becomes one message that names the file and never quotes a secret.
 
-lightkube is not used for this: it ignores tls-server-name, rejects v1 credential plugins, writes inline keys to disk and has no limits.
+lightkube is not used for this: it ignores tls-server-name, rejects v1 credential plugins and writes inline keys to disk.
 """
 
 from __future__ import annotations
@@ -14,7 +14,8 @@ from pathlib import Path
 from typing import Annotated, Any
 from urllib.parse import quote
 
-from pydantic import AfterValidator, BaseModel, ConfigDict, Field, JsonValue, SecretStr, ValidationError
+import yaml
+from pydantic import AfterValidator, BaseModel, ConfigDict, Field, JsonValue, SecretStr, ValidationError, model_validator
 from yarl import URL
 
 from agent.toolkit.clients.kubernetes import Access, CredentialCommand
@@ -22,11 +23,15 @@ from agent.toolkit.files import open_regular
 from agent.toolkit.hosts import is_host
 from agent.toolkit.security.tls import Pem, Tls
 from agent.toolkit.text import clean
-from checks.cloudspace.kubeconfig_yaml import InvalidKubeconfigError, load_document
 from checks.network import ProbeFailed, Reason, join_some
 
 SIZE_LIMIT_BYTES = 1 << 20
 _EXEC_EXTENSION = "client.authentication.k8s.io/exec"
+_SYNTAX_ADVICE = {"```": "remove the Markdown code fence", "\t": "replace the tabs with spaces", "\xa0": "replace its non-breaking spaces"}
+
+
+class InvalidKubeconfigError(Exception):
+    """The message continues "kubeconfig PATH", and never quotes a secret."""
 
 
 def _printable(text: str) -> str:
@@ -39,9 +44,13 @@ _Line = Annotated[str, AfterValidator(_printable)]
 
 
 class _Section(BaseModel):
-    model_config = ConfigDict(
-        frozen=True, defer_build=True, coerce_numbers_to_str=True, alias_generator=lambda name: name.replace("_", "-")
-    )
+    model_config = ConfigDict(frozen=True, defer_build=True, alias_generator=lambda name: name.replace("_", "-"))
+
+    @model_validator(mode="before")
+    @classmethod
+    def _omit_nulls(cls, keys: object) -> object:
+        """For kubectl, null means "not set"."""
+        return {key: value for key, value in keys.items() if value is not None} if isinstance(keys, dict) else keys
 
 
 class _Extension(_Section):
@@ -137,7 +146,7 @@ def parse_kubeconfig(text: bytes, path: Path, context: str | None = None) -> Acc
 def _select(text: bytes, context_name: str | None) -> tuple[_Cluster, _User]:
     if len(text) > SIZE_LIMIT_BYTES:
         raise InvalidKubeconfigError(f"is too large (limit: {SIZE_LIMIT_BYTES >> 20} MiB)")
-    document = load_document(text)
+    document = _first_document(text)
     if document is None:
         raise InvalidKubeconfigError("is empty")
     config = _validated(_Kubeconfig, document)
@@ -147,6 +156,21 @@ def _select(text: bytes, context_name: str | None) -> tuple[_Cluster, _User]:
     context = _find_entry(_Context, config.contexts, "context", name)
     cluster = _find_entry(_Cluster, config.clusters, "cluster", context.cluster)
     return cluster, _find_entry(_User, config.users, "user", context.user) if context.user else _User()
+
+
+def _first_document(text: bytes) -> object:
+    """Parse the YAML. PyYAML's own description of an error is not used, because it may quote a secret."""
+    try:
+        return next(yaml.safe_load_all(text), None)
+    except yaml.MarkedYAMLError as error:
+        location = f" at line {error.problem_mark.line + 1}" if error.problem_mark else ""
+        advice = next((f"; {advice}" for sign, advice in _SYNTAX_ADVICE.items() if sign.encode() in text), "")
+        raise InvalidKubeconfigError(f"is not valid YAML{location}{advice}") from None
+    except yaml.reader.ReaderError as error:
+        line = text.count(b"\n", 0, error.position) + 1
+        raise InvalidKubeconfigError(f"has a control character or invalid UTF-8 at line {line}; save it as UTF-8") from None
+    except ValueError, LookupError, AttributeError, RecursionError:  # PyYAML lets these through
+        raise InvalidKubeconfigError("is not valid YAML; it has an invalid date or tag, or is nested too deeply") from None
 
 
 def _find_entry[SectionT: _Section](model: type[SectionT], entries: tuple[_Entry | None, ...], kind: str, name: str) -> SectionT:
@@ -168,7 +192,7 @@ def _validated[SectionT: _Section](model: type[SectionT], value: object, *locati
         where = clean(".".join(str(step) for step in (*location, *first["loc"])))
         expected = {
             "missing": "the key is missing",
-            "string_type": "expected text",
+            "string_type": "expected text; put a number or a date in quotes",
             "tuple_type": "expected a list",
             "model_type": "expected a mapping",
         }.get(first["type"], first["msg"].removeprefix("Value error, ").replace("Input should be", "expected"))

@@ -47,13 +47,13 @@ SAME_MEANING = {
     "byte order mark": TEXT.encode("utf-8-sig"),
     "UTF-16": TEXT.replace("\n", "\r\n").encode("utf-16"),
     "blank lines": ("\n" + TEXT.replace("\n", "  \n\n")).encode(),
-    "JSON with tabs": json.dumps(PLAIN, indent="\t").encode(),
+    "JSON": json.dumps(PLAIN, indent=2).encode(),
     "document markers": f"---\n{TEXT}---\n".encode(),
     "second document": f"{TEXT}---\ncurrent-context: other\n".encode(),
     "nulls": yaml.safe_dump(kubeconfig(SERVER, {"token": "hunter2", "tokenFile": None}, **{"insecure-skip-tls-verify": None})).encode(),
-    "date as a name": TEXT.replace("here", "2026-01-01").encode(),
-    "number as a name": TEXT.replace("here", "010").replace(": it", ": 7").encode(),
-    "other YAML types": f"{TEXT}unused: [=, 2026-13-45, !own a, !!bool b]".encode(),
+    "date as a name": TEXT.replace("here", "'2026-01-01'").encode(),
+    "number as a name": TEXT.replace("here", "'010'").encode(),
+    "other YAML types": f"{TEXT}unused: [2026-01-01, 1.5, 12:30]".encode(),
     "incomplete other cluster": with_entry("clusters", {"name": "other", "cluster": {}}),
     "incomplete other context": with_entry("contexts", {"name": "other", "context": None}),
     "incomplete other user": with_entry("users", {"user": {"exec": {}}}),
@@ -80,7 +80,7 @@ def test_equivalent_kubeconfigs_parse_to_the_same_access(form: str) -> None:
             Access(SERVER, Tls(cert=b"a", key=PATH.parent / "me.key")),
         ),
         (
-            {"exec": {"command": "aws", "args": ["eks", 1], "apiVersion": "v"}},
+            {"exec": {"command": "aws", "args": ["eks", "1"], "apiVersion": "v"}},
             Access(SERVER, command=CredentialCommand(("aws", "eks", "1"), "v")),
         ),
         (
@@ -145,7 +145,7 @@ async def test_tls_server_name_is_verified_but_not_connected_to(name: str, statu
         ({"client-certificate-data": "hunter2!"}, {}, "client-certificate-data that is not valid base64"),
         ({"client-key-data": "YQ=="}, {}, "a client-key but no client-certificate"),
         ({}, {"certificate-authority-data": "DATA+OMITTED"}, "placeholder in certificate-authority-data"),
-        ({"token": ["hunter2"]}, {}, r"invalid at users\.0\.user\.token: expected text$"),
+        ({"token": ["hunter2"]}, {}, r"invalid at users\.0\.user\.token: expected text;"),
         ({"tokenFile": "a\0b"}, {}, r"user\.tokenFile: expected one line"),
         ({"as": "a\r\nb: c"}, {}, r"user\.as: expected one line"),
         ({"exec": {}}, {}, r"user\.exec\.command: the key is missing"),
@@ -177,9 +177,9 @@ def test_missing_and_ambiguous_entries_are_reported(change: dict[str, object], p
         parse_kubeconfig(yaml.safe_dump({**PLAIN, **change}).encode(), PATH)
 
 
-@pytest.mark.parametrize(("encoding", "line"), [("cp1252", 2), ("utf-16-le", 1)])
-def test_non_utf8_kubeconfig_is_rejected_with_advice_to_save_it_as_utf8(encoding: str, line: int) -> None:
-    with pytest.raises(ProbeFailed, match=f"at line {line}; save it as UTF-8"):
+@pytest.mark.parametrize("encoding", ["cp1252", "utf-16-le"])
+def test_non_utf8_kubeconfig_is_rejected_with_advice_to_save_it_as_utf8(encoding: str) -> None:
+    with pytest.raises(ProbeFailed, match="at line 2; save it as UTF-8"):
         parse_kubeconfig(f"# east\n# Zürich\n{TEXT}".encode(encoding), PATH)
 
 
@@ -244,8 +244,9 @@ def test_there_is_no_in_cluster_access_outside_a_pod(monkeypatch: pytest.MonkeyP
 @pytest.mark.parametrize(
     ("text", "problem"),
     [
-        ("clusters:\n\t- name: a\n", "at line 2; replace the tab with spaces"),
-        ('{\n\t"a": 1\n\t"b": 2\n}', "at line 3"),
+        ("clusters:\n\t- name: a\n", "at line 2; replace the tabs with spaces"),
+        (json.dumps(PLAIN, indent="\t"), "at line 2; replace the tabs with spaces"),
+        ('{\n "a": 1\n "b": 2\n}', "at line 3"),
         ("kind:\xa0Config\nusers: []\n", "at line 2; replace its non-breaking spaces"),
         (f"```yaml\n{TEXT}```\n", "at line 1; remove the Markdown code fence"),
     ],
@@ -255,23 +256,17 @@ def test_a_syntax_error_names_its_line_and_cause(text: str, problem: str) -> Non
         parse_kubeconfig(text.encode(), PATH)
 
 
-MERGES = "m0: &m0 {a: 1}\n" + "".join(f"m{n + 1}: &m{n + 1} {{<<: [{f'*m{n}, ' * 9}]}}\n" for n in range(12))
-
-
-@pytest.mark.parametrize(
-    ("text", "problem"),
-    [
-        (MERGES, "aliases that expand to more than 20000 values"),
-        ("a: &a [*a]", "aliases that expand to more than 20000 values"),
-        (f"a: &a {'x' * 500_000}\nb: [{'*a, ' * 100}]", "aliases that expand to more than 20000 values"),
-        ("[" * 500_000, "nested deeper than 20 levels"),
-        ("[" + "a," * 200_000 + "]", "more than 100000 values"),
-    ],
-    ids=["merges", "recursion", "long-text", "depth", "values"],
-)
-def test_excessive_yaml_alias_expansion_or_nesting_is_refused(text: str, problem: str) -> None:
-    with pytest.raises(ProbeFailed, match=problem):
+@pytest.mark.parametrize("text", ["[" * 500_000, "a: 2026-13-45", "a: !!bool hunter2", "a: !!timestamp b"], ids=lambda text: text[:20])
+def test_value_that_yaml_cannot_build_is_refused(text: str) -> None:
+    with pytest.raises(ProbeFailed, match=r"is not valid YAML; it has an invalid date or tag, or is nested too deeply$"):
         parse_kubeconfig(text.encode(), PATH)
+
+
+@pytest.mark.parametrize("token", ["010", "1.10", "12:30", "2026-01-01"])
+def test_text_that_yaml_would_change_must_be_in_quotes(token: str) -> None:
+    with pytest.raises(ProbeFailed, match=r"users\.0\.user\.token: expected text; put a number or a date in quotes$"):
+        parse_kubeconfig(TEXT.replace("hunter2", token).encode(), PATH)
+    assert parse_kubeconfig(TEXT.replace("hunter2", f"'{token}'").encode(), PATH).token == SecretStr(token)
 
 
 @pytest.mark.extended

@@ -13,7 +13,6 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
-from itertools import islice
 from pathlib import Path
 from time import time
 from typing import Annotated, ClassVar, Literal
@@ -27,6 +26,7 @@ from agent.toolkit.clients.http_response import HttpResponse
 from agent.toolkit.clients.http_session import fetch, open_session
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.option_types import Duration
+from agent.toolkit.security.certificates import parse_certificate
 from agent.toolkit.security.headers_file import HEADER_NAME, read_headers_file
 from agent.toolkit.security.tls import Tls
 from agent.toolkit.text import clean
@@ -37,7 +37,7 @@ from checks.findings import Cause, Finding, conclude, degraded, healthy, joined,
 from checks.http_body import BODY_LIMIT_BYTES, BodyOptions, body_findings
 from checks.http_client import CONNECTING, HttpUrl, StatusCodes, explain_client_error, note_connected, note_status, resolve_as_step
 from checks.network import RESOLVER, ProbeFailed, Progress, Reason, TargetCheck, join_some
-from checks.tls_trust import DAY_S, TlsCheckOptions, certificate_chain, context_for, not_after, time_left
+from checks.tls_trust import DAY_S, TlsCheckOptions, context_for, time_left
 
 MAX_REDIRECTS = 10
 _REDIRECTS = (301, 302, 303, 307, 308)
@@ -233,8 +233,8 @@ web:
         if (connection := transport.get_extra_info("ssl_object")) is not None:
             self._transport = transport
             with contextlib.suppress(ValueError):
-                own_expiry = map(not_after, islice(certificate_chain(connection, is_verified=False), 1))
-                self._expires_wall_s = min(filter(None, (self._expires_wall_s, *own_expiry)), default=None)
+                own_expiry = parse_certificate(connection.getpeercert(binary_form=True) or b"").not_after_wall_s
+                self._expires_wall_s = min(self._expires_wall_s or own_expiry, own_expiry)
 
     def _findings(self, facts: HttpFacts, timeout_s: float) -> Iterator[Finding]:
         options = self.options

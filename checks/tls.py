@@ -10,15 +10,16 @@ import asyncio
 import ssl
 from dataclasses import dataclass, replace
 from time import time
-from typing import Any, ClassVar, Literal, NamedTuple
+from typing import ClassVar, Literal, NamedTuple
 
 from agent.toolkit.option_types import Duration
+from agent.toolkit.security.certificates import Certificate, ca_name, parse_certificate
 from agent.toolkit.text import clean
 from agent.toolkit.threads import in_thread
 from checks.base import CheckOptions, Facts, Level, Measurement, Result, Unit
 from checks.findings import Cause, Finding, degraded, healthy, unhealthy
 from checks.network import POSTGRES_SSL_REQUEST, RESOLVER, HostPort, ProbeFailed, Progress, Reason, TargetCheck, split_address
-from checks.tls_trust import DAY_S, EXPIRED, HOSTNAME_MISMATCH, TlsCheckOptions, certificate_chain, context_for, not_after, time_left
+from checks.tls_trust import DAY_S, EXPIRED, HOSTNAME_MISMATCH, TlsCheckOptions, context_for, time_left
 
 
 class TlsOptions(TlsCheckOptions):
@@ -112,11 +113,10 @@ certificate:
         except ssl.SSLError as error:
             detail = clean((error.reason or "").replace("_", " ").lower())
             raise ProbeFailed(Reason.GARBAGE, f"{self.options.address} did not send a valid TLS response: {detail}") from None
-        first = min(chain, key=not_after)
-        subject = ", ".join(value for part in first["subject"] for _, value in part)
-        return Expiry(name, not_after(first), "" if first is chain[0] else f'"{clean(subject, 80)}"')
+        first = min(chain, key=lambda certificate: certificate.not_after_wall_s)
+        return Expiry(name, first.not_after_wall_s, "" if first is chain[0] else f'"{clean(ca_name(first), 80)}"')
 
-    async def _chain(self, name: str, address: str, context: ssl.SSLContext) -> list[dict[str, Any]]:
+    async def _chain(self, name: str, address: str, context: ssl.SSLContext) -> list[Certificate]:
         reader, writer = await asyncio.open_connection(address, self._port)
         try:
             if self.options.protocol == "postgres":
@@ -126,8 +126,9 @@ certificate:
                     problem = "does not support TLS (ssl = off)" if reply == b"N" else "did not send a valid Postgres response"
                     raise ProbeFailed(Reason.FAILED, f"{self.options.address} {problem}", Cause.TLS_ERROR)
             await writer.start_tls(context, server_hostname=name)
-            chain = list(certificate_chain(writer.get_extra_info("ssl_object"), is_verified=self.options.verify))
-            return chain if self.options.verify else chain[:1]  # clients may not need the others
+            connection = writer.get_extra_info("ssl_object")
+            chain = connection.get_verified_chain() if self.options.verify else connection.get_unverified_chain()[:1]
+            return [parse_certificate(der) for der in chain]  # without verification, clients may not need the CAs that were sent
         finally:
             writer.transport.abort()
 

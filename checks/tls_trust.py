@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import re
 import ssl
-from collections.abc import Iterator
-from typing import Any, ClassVar
+from typing import ClassVar
 
 from agent.toolkit.security.tls import Tls, TlsError
 from agent.toolkit.security.tls_options import TlsOptions
@@ -33,18 +32,6 @@ def context_for(tls: Tls) -> ssl.SSLContext:
         return tls.context()
     except TlsError as error:
         raise ProbeFailed(Reason.TLS_CLIENT, str(error)) from None
-
-
-def certificate_chain(connection: ssl.SSLObject, *, is_verified: bool) -> Iterator[dict[str, Any]]:
-    """Yield the fields of the server's certificate, and then of its CAs: those of the verified chain, or else those that it sent."""
-    native = connection._sslobj  # type: ignore[attr-defined]  # noqa: SLF001 - the public methods (3.13) give only DER
-    for certificate in (native.get_verified_chain() if is_verified else native.get_unverified_chain()) or ():
-        yield certificate.get_info()
-
-
-def not_after(certificate: dict[str, Any]) -> float:
-    """Return when a certificate expires, as a Unix time. Raises ValueError if its date is invalid."""
-    return float(ssl.cert_time_to_seconds(certificate["notAfter"]))
 
 
 def time_left(remaining_s: float) -> str:

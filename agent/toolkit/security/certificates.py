@@ -1,13 +1,18 @@
-"""Reads the period of validity of X.509 certificates, which the ssl module shows only for a verified connection. Nothing is verified."""
+"""Reads the period of validity of X.509 certificates, which the ssl module shows only for a verified connection. Nothing is verified.
+
+cryptography is not used, because it rejects certificates that OpenSSL, and therefore the server's clients, accept.
+"""
 
 from __future__ import annotations
 
 import base64
 import contextlib
 import re
+import ssl
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
+from typing import Any
 
 from agent.toolkit.files import open_regular
 
@@ -60,6 +65,14 @@ def parse_certificate(der: bytes) -> Certificate:
         raise ValueError("the certificate has no validity field")
     _, _, rest = _element(validity)
     return Certificate(der, _time(validity), _time(rest))
+
+
+def ca_name(certificate: Certificate) -> str:
+    """Return the values in the subject of a CA's certificate."""
+    store = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    store.load_verify_locations(cadata=certificate.der)
+    described: list[dict[str, Any]] = store.get_ca_certs()
+    return ", ".join(value for ca in described for part in ca["subject"] for _, value in part)
 
 
 def _time(der: bytes) -> float:

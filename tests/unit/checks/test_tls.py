@@ -123,3 +123,22 @@ def test_remaining_validity_determines_the_status() -> None:
 async def test_only_the_expiry_counts_without_verification(tmp_path: Path, days: int, causes: tuple[str, ...]) -> None:
     async with serving(trustme.CA(), "other.example.test", days=days) as port:
         assert (await probe(port, tmp_path, ca=None, verify=False)).causes == causes
+
+
+@pytest.mark.parametrize(
+    ("regular", "irregular"),
+    [(b"\x0c\x03a_b", b"\x13\x03a_b"), (b"\x01\x01\xff", b"\x01\x01\x00")],
+    ids=["underscore in a PrintableString", "explicit default"],
+)
+async def test_irregular_certificate_that_openssl_accepts_is_read(tmp_path: Path, regular: bytes, irregular: bytes) -> None:
+    issued = trustme.CA().issue_cert("127.0.0.1", common_name="a_b", not_after=dt.datetime.now(dt.UTC) + dt.timedelta(days=10))
+    der = ssl.PEM_cert_to_DER_cert(issued.cert_chain_pems[0].bytes().decode())
+    assert regular in der
+    (tmp_path / "server.pem").write_text(
+        ssl.DER_cert_to_PEM_cert(der.replace(regular, irregular)) + issued.private_key_pem.bytes().decode()
+    )
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(tmp_path / "server.pem")
+    async with await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1", 0, ssl=context) as server:
+        result = await probe(server.sockets[0].getsockname()[1], tmp_path, ca=None, verify=False)
+    assert result.causes == ("certificate_expires_soon",)

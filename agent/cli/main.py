@@ -22,10 +22,14 @@ from agent.cli.errors import EXIT_FAILURE, EXIT_INTERRUPTED, EXIT_OK, EXIT_USAGE
 from agent.toolkit.errors import QuorateError
 
 HELP_OPTIONS = ("-h", "--help")
+COMPLETION_VARIABLE = "_QUORATE_COMPLETE"
+"""A shell sets it to ask for completions. typer then prints them, and exits."""
 
 
 def run(argv: list[str]) -> int:
     """Run a command line, given without the program name, and return its exit code. Never raises for a user error."""
+    if os.environ.get(COMPLETION_VARIABLE):
+        root_app()(prog_name="quorate")
     return run_app(lambda: _app(_commands_for(argv)), argv, "quorate")
 
 
@@ -63,6 +67,15 @@ def _discard_output() -> None:
 
 
 class _SectionedHelp(typer.core.TyperGroup):
+    """Lists all commands, and imports one that is not loaded only when a completion needs it."""
+
+    def list_commands(self, ctx: Any) -> list[str]:
+        return super().list_commands(ctx) or [command.name for command in COMMANDS]
+
+    def get_command(self, ctx: Any, cmd_name: str) -> Any:
+        del ctx
+        return (self.commands or typer.main.get_group(_app(_commands_for([cmd_name]))).commands).get(cmd_name)
+
     def format_commands(self, ctx: Any, formatter: Any) -> None:
         del ctx
         width = max(len(command.name) for command in COMMANDS)
@@ -84,7 +97,6 @@ def _app(commands: tuple[Command, ...]) -> typer.Typer:
         cls=_SectionedHelp,
         help="Monitoring and automated failover that acts only when it is quorate.",
         no_args_is_help=True,
-        add_completion=False,
         pretty_exceptions_enable=False,
         rich_markup_mode=None,
         context_settings={"help_option_names": list(HELP_OPTIONS)},
@@ -94,6 +106,10 @@ def _app(commands: tuple[Command, ...]) -> typer.Typer:
     for module, name in names.items():
         app.add_typer(importlib.import_module(f"agent.cli.commands.{module}").app, name=name)
     return app
+
+
+def root_app() -> typer.Typer:
+    return _app(())
 
 
 def full_command_group() -> typer.core.TyperGroup:

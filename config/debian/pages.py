@@ -1,6 +1,8 @@
 """Generates the manual page from the command definitions."""
 
-from agent.cli.commands.completion_command import commands_of
+from collections.abc import Iterator
+from typing import Any
+
 from agent.cli.main import full_command_group
 
 FILES = {
@@ -24,12 +26,18 @@ def manual(version: str) -> str:
         ".SH COMMANDS",
         "For the options of a command, run quorate COMMAND \\-\\-help",
     ]
-    for command_path, command in commands_of(root):
+    for command_path, command in _commands_of(root):
         lines += [".TP", f".B {_roff_text(' '.join(command_path))}", _roff_text(command.help)]
     lines.append(".SH FILES")
     for path, description in FILES.items():
         lines += [".TP", f".I {_roff_text(path)}", _roff_text(description)]
     return "\n".join(lines) + "\n"
+
+
+def _commands_of(group: Any, *names: str) -> Iterator[tuple[tuple[str, ...], Any]]:
+    """Yield each command with the names that invoke it, in the order of the help text."""
+    for name, command in group.commands.items():
+        yield from _commands_of(command, *names, name) if hasattr(command, "commands") else [((*names, name), command)]
 
 
 def _roff_text(text: str | None) -> str:

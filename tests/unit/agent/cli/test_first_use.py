@@ -50,8 +50,10 @@ def test_url_is_checked_without_a_configuration(quorate: Run) -> None:
     ("typed", "offered"), [("quorate sw", "switchover"), ("quorate config check --n", "--node"), ("quorate config check quorate.y", "")]
 )
 def test_bash_completion_offers_commands_and_options(quorate: Run, typed: str, offered: str) -> None:
-    script = f'COMP_WORDS=({typed}); COMP_CWORD={len(typed.split()) - 1}; _quorate; echo "${{COMPREPLY[*]}}"'
-    result = subprocess.run(["/bin/bash", "-c", quorate("completion", "bash").out + script], check=True, capture_output=True, text=True)
+    program = Path(sys.executable).with_name("quorate")
+    script = f'COMP_WORDS=({typed}); COMP_CWORD={len(typed.split()) - 1}; _quorate_completion "$0"; echo "${{COMPREPLY[*]}}"'
+    script = quorate("completion", "bash").out + script
+    result = subprocess.run(["/bin/bash", "-c", script, program], check=True, capture_output=True, text=True)
     assert (result.stdout.strip(), result.stderr) == (offered, "")
 
 

@@ -6,12 +6,12 @@ import asyncio
 import contextlib
 import math
 import os
-import socket
-import struct
 import time
+from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Annotated, ClassVar
 
+from icmplib import AsyncSocket, ICMPRequest, ICMPSocketError, ICMPv4Socket, ICMPv6Socket
 from pydantic import AfterValidator, Field
 
 from agent.toolkit.connections import first_reachable
@@ -23,10 +23,8 @@ from checks.network import RESOLVER, Failure, ProbeFailed, Progress, Reason, Tar
 INTERVAL_S = 0.05
 TIMEOUT_SHARE = 0.9
 """The wait for replies ends before the run does, so that the check can report those that it has received."""
-MAX_QUEUED_PACKETS = 1000
-_HEADER = struct.Struct("!BBHHH")
-_ECHO_TYPES = {socket.AF_INET: (8, 0), socket.AF_INET6: (128, 129)}
-"""The ICMP types of the request and the reply."""
+ECHO_REPLIES = (0, 129)
+"""The types of a reply in ICMP and in ICMPv6."""
 
 
 class PingOptions(CheckOptions):
@@ -83,7 +81,7 @@ router:
         progress = Progress(log, timeout_s=timeout_s)
         return await run_probe(self.options.host, math.inf, progress, self._probe_target(progress))
 
-    async def _open_socket(self) -> tuple[str, socket.socket]:
+    async def _open_socket(self) -> tuple[str, AsyncSocket]:
         return await first_reachable(await RESOLVER.resolve(self.options.host), _socket_for)
 
     async def _probe_target(self, progress: Progress) -> Result:
@@ -94,8 +92,8 @@ router:
             return opened.finding.result()
         address, connected = opened
         progress.enter(f"pinging {address}")
-        with connected:
-            sent, round_trips_s = await _ping(connected, options.count, TIMEOUT_SHARE * progress.remaining_s)
+        with connected, _system_errors():
+            sent, round_trips_s = await _ping(connected, address, options.count, TIMEOUT_SHARE * progress.remaining_s)
         if not round_trips_s:
             sentence = f"{options.host} did not respond to ping within {progress.timeout_s:g} s"
             return unhealthy(Cause.TIMEOUT, sentence).result(PingFacts(address, 1.0, None))
@@ -109,19 +107,14 @@ router:
         return conclude(findings, joined(findings), PingFacts(address, lost / sent, average_s))
 
 
-async def _socket_for(address: str) -> tuple[str, socket.socket]:
-    return address, _connect(address)
-
-
-def _connect(address: str) -> socket.socket:
-    family, protocol = (socket.AF_INET6, socket.IPPROTO_ICMPV6) if ":" in address else (socket.AF_INET, socket.IPPROTO_ICMP)
-    for kind in (socket.SOCK_DGRAM, socket.SOCK_RAW):
-        with contextlib.suppress(PermissionError), contextlib.ExitStack() as stack:
-            icmp = stack.enter_context(socket.socket(family, kind, protocol))
-            icmp.setblocking(False)  # noqa: FBT003
-            icmp.connect((address, 0))
+async def _socket_for(address: str) -> tuple[str, AsyncSocket]:
+    """Open a ping socket, or else a raw one. It is connected, so that it fails without a route and receives only from this address."""
+    for is_raw in (False, True):
+        with contextlib.suppress(PermissionError), _system_errors(), contextlib.ExitStack() as stack:
+            icmp = stack.enter_context(AsyncSocket((ICMPv6Socket if ":" in address else ICMPv4Socket)(privileged=is_raw)))
+            icmp.sock.connect((address, 0))
             stack.pop_all()
-            return icmp
+            return address, icmp
     raise ProbeFailed(
         Reason.LOCAL,
         f"this user may not ping {address}. Add group {os.getegid()} to the sysctl net.ipv4.ping_group_range, or grant CAP_NET_RAW",
@@ -129,48 +122,45 @@ def _connect(address: str) -> socket.socket:
     )
 
 
-async def _ping(icmp: socket.socket, count: int, timeout_s: float) -> tuple[int, list[float]]:
-    """Send up to `count` echo requests within `timeout_s`. Return their number, and the round-trip time of each that was answered."""
-    request_type, reply_type = _ECHO_TYPES[icmp.family]
-    payload = struct.pack("!IId", os.getpid(), icmp.fileno(), time.monotonic())  # a raw socket also receives the replies to other programs
+@contextlib.contextmanager
+def _system_errors() -> Iterator[None]:
+    """Raise the OSError behind an error of icmplib, because its number gives the cause."""
+    try:
+        yield
+    except ICMPSocketError as error:
+        raise error.__context__ or error from None
+
+
+async def _ping(icmp: AsyncSocket, address: str, count: int, timeout_s: float) -> tuple[int, list[float]]:
+    """Send up to `count` echo requests within `timeout_s`. Return their number, and the round-trip time of each that was answered.
+
+    icmplib's `async_ping` would hide errors, time the replies by the wall clock, and discard those that a stalled process reads late.
+    """
     interval_s = min(INTERVAL_S, timeout_s / (2 * count))
     started_s = time.monotonic()
-    sent_s: list[float] = []
+    identifier = int(started_s * 1e6) & 0xFFFF  # a raw socket also receives the replies to other runs and programs
+    sent_s: dict[tuple[int, int], float] = {}
     round_trips_s: dict[int, float] = {}
-    while not sent_s or (len(round_trips_s) < count and time.monotonic() < started_s + timeout_s):
-        if len(sent_s) < count and time.monotonic() >= started_s + len(sent_s) * interval_s:
-            sent_s.append(time.monotonic())
-            icmp.send(_echo_request(request_type, len(sent_s) - 1, payload))
-        due_s = started_s + (len(sent_s) * interval_s if len(sent_s) < count else timeout_s)
-        for packet in await _receive(icmp, due_s - time.monotonic()):
-            message = packet[-_HEADER.size - len(payload) :]  # a raw IPv4 socket includes the IP header
-            if message[_HEADER.size :] == payload:
-                message_type, _, _, _, sequence = _HEADER.unpack_from(message)
-                if message_type == reply_type and sequence < len(sent_s):
-                    round_trips_s.setdefault(sequence, time.monotonic() - sent_s[sequence])
-    return len(sent_s), list(round_trips_s.values())
 
+    async def receive() -> None:
+        while len(round_trips_s) < count:
+            reply = await icmp.receive(timeout=math.inf)
+            if reply.type in ECHO_REPLIES and (reply.id, reply.sequence) in sent_s:
+                round_trips_s.setdefault(reply.sequence, time.monotonic() - sent_s[reply.id, reply.sequence])
 
-async def _receive(icmp: socket.socket, timeout_s: float) -> list[bytes]:
-    """Wait for a packet, and return all that are queued. `sock_recv` would lose one that arrives together with its timeout."""
-    loop = asyncio.get_running_loop()
-    is_readable = asyncio.Event()
-    loop.add_reader(icmp, is_readable.set)
+    receiving = asyncio.create_task(receive())
     try:
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(timeout_s):
-                await is_readable.wait()
+        while not sent_s or (not receiving.done() and time.monotonic() < started_s + timeout_s):
+            if len(sent_s) < count:
+                request = ICMPRequest(address, identifier, len(sent_s))
+                now_s = time.monotonic()
+                icmp.send(request)
+                sent_s[request.id, request.sequence] = now_s  # a ping socket has replaced the identifier
+            due_s = started_s + (len(sent_s) * interval_s if len(sent_s) < count else timeout_s)
+            await asyncio.wait((receiving,), timeout=due_s - time.monotonic())
+        if (await asyncio.wait((receiving,), timeout=0))[0]:  # also reads what has arrived during a stall
+            receiving.result()
     finally:
-        loop.remove_reader(icmp)
-    packets: list[bytes] = []
-    with contextlib.suppress(BlockingIOError):
-        while len(packets) < MAX_QUEUED_PACKETS:
-            packets.append(icmp.recv(512))
-    return packets
-
-
-def _echo_request(message_type: int, sequence: int, payload: bytes) -> bytes:
-    """Return the packet with the checksum of RFC 1071, which the kernel computes itself except for raw IPv4 sockets."""
-    unchecked = _HEADER.pack(message_type, 0, 0, 0, sequence) + payload
-    checksum = -int.from_bytes(unchecked, "big") % 0xFFFF
-    return _HEADER.pack(message_type, 0, checksum, 0, sequence) + payload
+        receiving.cancel()
+        await asyncio.wait((receiving,))
+    return len(sent_s), list(round_trips_s.values())

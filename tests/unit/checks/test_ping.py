@@ -69,12 +69,12 @@ async def test_address_without_a_route_is_an_alert_only_failure() -> None:
 
 @pytest.mark.usefixtures("network")
 def test_replies_count_although_the_check_is_stalled_past_its_timeout(monkeypatch):
-    build_request = ping._echo_request
+    build_request = ping.ICMPRequest
 
     def stall_after_sending(*arguments):
         asyncio.get_running_loop().call_soon(threading.Event().wait, 0.3)
         return build_request(*arguments)
 
-    monkeypatch.setattr(ping, "_echo_request", stall_after_sending)
+    monkeypatch.setattr(ping, "ICMPRequest", stall_after_sending)
     result = asyncio.run(probe("127.0.0.1", 0.2))
     assert (result.status, result.causes) == (Status.HEALTHY, ())

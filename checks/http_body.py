@@ -1,8 +1,7 @@
-"""The conditions of the `http` check on a response body, which may be compressed or in any character set. Pure."""
+"""The conditions of the `http` check on a response body, which may be compressed or in a declared character set. Pure."""
 
 from __future__ import annotations
 
-import codecs
 import json
 import re
 import zlib
@@ -11,10 +10,12 @@ from email.message import Message
 from functools import lru_cache
 from typing import Annotated, Any
 
+import webencodings
 from pydantic import AfterValidator, Field, JsonValue
 from pydantic_core import SchemaError, SchemaValidator, core_schema
 lazy import jmespath
 
+from agent.toolkit.decoding import decode
 from agent.toolkit.text import clean
 from checks.base import CheckOptions
 from checks.findings import Cause, Finding, unhealthy, unknown
@@ -28,7 +29,6 @@ MAX_VALUE_CHARACTERS = 60
 _DECIMAL = re.compile(r"-?[0-9]+\.[0-9]+")
 _GZIP_OR_ZLIB = 32 + zlib.MAX_WBITS
 _RAW_DEFLATE = -zlib.MAX_WBITS
-_BYTE_ORDER_MARKS = ((codecs.BOM_UTF8, "utf-8-sig"), (codecs.BOM_UTF16_LE, "utf-16"), (codecs.BOM_UTF16_BE, "utf-16"))
 
 
 @lru_cache(maxsize=1024)
@@ -76,7 +76,12 @@ def body_findings(options: BodyOptions, body: bytes, headers: Mapping[str, str])
     if not options.needs_body:
         return
     content = _decompress(body, headers.get("Content-Encoding", ""))
-    text = _decode(content, headers.get("Content-Type", ""))
+    charset = _declared_charset(headers.get("Content-Type", ""))
+    text = decode(content, "replace", charset=charset or "utf-8", newline="")
+    is_garbled = charset is None and "\ufffd" in text[:-1] and "\ufffd".encode() not in content  # the limit may cut the last character
+    if is_garbled and not repr((options.expect_text, options.reject_text, options.expect_regex, options.expect_json)).isascii():
+        yield unknown(Cause.PROBE_FAILED, "the body is not UTF-8, and Content-Type names no known charset; have the server declare it")
+        return
 
     def contains(wanted: str) -> bool:
         return wanted in text or wanted.encode() in content  # servers often declare the wrong character set
@@ -105,21 +110,11 @@ def _decompress(body: bytes, content_encoding: str) -> bytes:
     raise ProbeFailed(Reason.GARBAGE, f"the body is not valid {encoding}, although Content-Encoding says so")
 
 
-def _decode(content: bytes, content_type: str) -> str:
-    """Decode by the byte order mark or the declared character set. Without either, use UTF-8 if it is valid, and otherwise Windows-1252."""
+def _declared_charset(content_type: str) -> str | None:
     header = Message()
     header["Content-Type"] = content_type
-    marked = (encoding for mark, encoding in _BYTE_ORDER_MARKS if content.startswith(mark))
-    declared = next(marked, None) or header.get_content_charset()
-    try:
-        if declared:
-            return content.decode(declared, "replace").encode("utf-8", "replace").decode()
-    except LookupError, ValueError:
-        pass
-    try:
-        return codecs.getincrementaldecoder("utf-8")().decode(content)  # the limit may have cut the last character
-    except UnicodeDecodeError:
-        return content.decode("cp1252", "replace")
+    charset = header.get_content_charset("")
+    return charset if webencodings.lookup(charset) else None
 
 
 def _json_findings(conditions: Mapping[str, JsonValue], text: str, *, is_cut_off: bool) -> Iterator[Finding]:

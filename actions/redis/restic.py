@@ -21,6 +21,7 @@ from actions.redis.catalog import Catalog
 from actions.redis.instance import RedisInstance
 from actions.redis.snapshots import TAG, Entry, MissingData, Snapshot, parse_listing, parse_unreadable
 from actions.temporary_directory import temporary_directory
+from agent.toolkit.decoding import decode
 from agent.toolkit.files import open_nonblocking
 from agent.toolkit.security.masking import mask, remember, secrets_in_variables
 from agent.toolkit.system.program import Tail
@@ -100,7 +101,7 @@ class Restic:
         """Return the variables in `env_file`. Blocks."""
         try:
             with open(self.env_file, "rb", opener=open_nonblocking) as file:
-                variables = parse_variables(file.read(ENV_FILE_BYTES).decode("utf-8-sig", "surrogateescape"))
+                variables = parse_variables(decode(file.read(ENV_FILE_BYTES), "surrogateescape"))
         except OSError as error:
             raise ActionError(f"cannot read {self.env_file}: {reason_of(error)}") from None
         except ValueError as error:

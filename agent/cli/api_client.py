@@ -28,6 +28,7 @@ from agent.cli.defaults import TOKEN_VARIABLE
 from agent.cli.errors import NoAgentReachable, Refused
 from agent.configuration.address import host_and_port
 from agent.configuration.parsing.document import Tree, UnreadableDocument, read_document
+from agent.toolkit.decoding import decode
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.security.secrets import read_secret
 from agent.toolkit.security.tls import Tls, TlsError
@@ -333,7 +334,7 @@ def read_known_agents(path: Path) -> KnownAgents | None:
     Return None if the full configuration model is needed: the file uses TLS, omits an address, or contains an error.
     """
     try:
-        document = read_document(path.read_text(encoding="utf-8-sig"), os.environ, without="checks")
+        document = read_document(decode(path.read_bytes()), os.environ, without="checks")
     except OSError, UnicodeDecodeError, UnreadableDocument:
         return None
     nodes, groups, api = (document.values.get(key) or {} for key in ("nodes", "groups", "api"))

@@ -6,7 +6,6 @@ quote only short values, and only under keys that cannot hold a secret.
 
 from __future__ import annotations
 
-import codecs
 import hashlib
 import os
 import stat
@@ -25,7 +24,9 @@ from agent.configuration.parsing.validation import Section, validate
 from agent.configuration.references.cross_validation import cross_validate
 from agent.configuration.secrets import remember_secrets
 from agent.configuration.single_node import with_single_node_defaults
+from agent.toolkit.decoding import decode
 from agent.toolkit.errors import ConfigurationError
+from agent.toolkit.files import open_nonblocking
 from agent.toolkit.security.masking import remember, secrets_in_variables
 
 MAX_FILE_BYTES = 1 << 20
@@ -94,10 +95,10 @@ def _validate_values(values: dict[str, Tree], name: str, document: Document, *, 
     return with_default_levels(validated.model)
 
 
-def read_text(path: Path, errors: str = "strict") -> str:
-    """Return the file's text, decoded as UTF-8 or UTF-16. `errors` is as for `bytes.decode`. Raises ConfigurationError."""
+def read_text(path: Path, errors: str = "strict", newline: str | None = None) -> str:
+    """Return the file's text, as `decode` does. Raises ConfigurationError."""
     try:
-        with open(path, "rb", opener=_open_nonblocking) as file:
+        with open(path, "rb", opener=open_nonblocking) as file:
             if not stat.S_ISREG(os.fstat(file.fileno()).st_mode):
                 raise ConfigurationError((f"{path} is not a regular file",))
             content = file.read(MAX_FILE_BYTES + 1)
@@ -108,15 +109,10 @@ def read_text(path: Path, errors: str = "strict") -> str:
     if len(content) > MAX_FILE_BYTES:
         raise ConfigurationError((f"{path} is larger than {MAX_FILE_BYTES >> 20} MiB, the limit for a configuration file",))
     try:
-        return content.decode("utf-16" if content[:2] in (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE) else "utf-8", errors)
+        return decode(content, errors, newline=newline)
     except UnicodeDecodeError as error:
-        line = content.count(b"\n", 0, error.start) + 1
+        line = error.object.count(b"\n", 0, error.start) + 1
         raise ConfigurationError((f"{path}:{line}: invalid UTF-8; save the file as UTF-8",)) from None
-
-
-def _open_nonblocking(path: str, flags: int) -> int:
-    """Open with O_NONBLOCK, so that a named pipe without a writer does not block the caller."""
-    return os.open(path, flags | os.O_NONBLOCK)
 
 
 def format_problems(name: str, document: Document, problems: Iterable[Problem]) -> tuple[str, ...]:

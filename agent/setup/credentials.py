@@ -120,4 +120,4 @@ def _read_gossip(path: Path) -> str:
 
 
 def _read(path: Path) -> str:
-    return read_text(path).removeprefix("\ufeff").strip()
+    return read_text(path).strip()

@@ -24,7 +24,7 @@ _ANY_MARKER = re.compile(r"(?:#!.*\n)?#.*(?:[Gg]enerated by `quorate init`|`quor
 
 def is_generated(path: Path) -> bool:
     """Return whether `init` has written this file. Raises ConfigurationError if it is a file that cannot be read."""
-    return path.is_file() and _ANY_MARKER.match(read_text(path, errors="replace").removeprefix("\ufeff")) is not None
+    return path.is_file() and _ANY_MARKER.match(read_text(path, errors="replace")) is not None
 
 
 def require_replaceable(paths: Iterable[Path]) -> None:
@@ -70,7 +70,7 @@ def _add_lines(path: Path, lines: list[str], mode: int) -> bool:
     in_effect = _lines_in_effect(path)
     missing = [line for line in lines if line not in in_effect and "*" not in in_effect]
     if missing:
-        text = read_text(path, errors="surrogateescape") if path.exists() else _IGNORE_HEADER
+        text = read_text(path, errors="surrogateescape", newline="") if path.exists() else _IGNORE_HEADER
         separator = "" if text.endswith("\n") or not text else "\n"
         write_atomically(path.resolve(), text + separator + "".join(f"{line}\n" for line in missing), mode=mode, keeps_backup=False)
     return bool(missing)

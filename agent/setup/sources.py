@@ -29,7 +29,7 @@ def read(path: Path, host: ThisHost) -> dict[str, ImportResult]:
 
     There is one result, except for a Compose file, which has one for each service. Raises ConfigurationError.
     """
-    text = re.sub(r"\r+\n?", "\n", read_text(path, errors="replace").removeprefix("\ufeff"))
+    text = read_text(path, errors="replace")
     try:
         if "\0" in text:
             raise ConfigurationError(("the file contains NUL bytes; if it is UTF-16 or UTF-32 text, save it as UTF-8",))
@@ -50,7 +50,7 @@ def read(path: Path, host: ThisHost) -> dict[str, ImportResult]:
 
 def is_compose_file(path: Path) -> bool:
     """Return whether the file is a Compose file, or a part of one without services. Raises ConfigurationError if it cannot be read."""
-    text = read_text(path, errors="replace").removeprefix("\ufeff").replace("\r", "\n")
+    text = read_text(path, errors="replace")
     return (
         _is_compose(text)
         or re.search(r"""(?m)(?:^|\A\{)["']?(?:services|include|networks|volumes|secrets|configs)["']? *:""", text) is not None

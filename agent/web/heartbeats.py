@@ -11,6 +11,7 @@ from aiohttp import web
 from pydantic_core import from_json
 
 from agent.monitoring.heartbeats import Heartbeats
+from agent.toolkit.decoding import decode
 from agent.toolkit.threads import in_thread
 from agent.web.api import json_response
 
@@ -36,7 +37,7 @@ async def receive(heartbeats: Heartbeats, request: web.Request) -> web.Response:
         body += part
     if len(body) > MAX_BODY_BYTES and "exit_code" not in request.query and request.content_type != "text/plain":
         raise web.HTTPBadRequest(text="a body of over 1 MiB may hide a failure; send it as text/plain, or add the parameter `exit_code`")
-    fields = (*request.query.items(), *await in_thread(lambda: tuple(_fields_of(body.decode("utf-8-sig", "replace")))))
+    fields = (*request.query.items(), *await in_thread(lambda: tuple(_fields_of(decode(bytes(body), "replace", newline="")))))
     exit_code = max(_exit_codes(fields), default=0)
     await heartbeats.record(check, exit_code)
     return json_response({"check": check, "exit_code": exit_code})

@@ -19,6 +19,7 @@ from agent.cli.options import ConfigOption, GroupArgument, NodeOption, echo, ech
 from agent.cli.restore_options import BackupOption, RepoOption, TargetOption, TimelineOption, target_of
 from agent.configuration.engine_section import seen_from
 from agent.configuration.loader import parse
+from agent.toolkit.decoding import decode
 from agent.toolkit.errors import ConfigurationError, UsageError
 from agent.toolkit.text import clean
 lazy from agent.cli.init_compose import init_stack
@@ -354,7 +355,7 @@ def _write(draft: Draft, output: Path, owner_uid: int | None) -> bool:
         if not path.exists():
             write_atomically(path, f"{secret}\n")
             created.append(path)
-        elif path.read_bytes().rstrip(b"\r\n") != secret.encode():
+        elif decode(path.read_bytes(), "replace").rstrip("\n") != secret:
             echo_stderr(f"{path} already exists with different content and was not changed")
     echo(write_if_changed(output, text, 0o640))
     set_owner(owner_uid, created)

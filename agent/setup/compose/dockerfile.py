@@ -32,7 +32,7 @@ class BuiltImage:
 
 def parse_dockerfile(text: str, context: Path, arguments: Mapping[str, str], target: str) -> BuiltImage:
     """Return the stage `target`, or the last one if that is empty."""
-    text = re.sub(r"\\[ \t]*\n", " ", re.sub(r"(?m)^[ \t]*#.*\n", "", text.removeprefix("\ufeff").replace("\r\n", "\n")))
+    text = re.sub(r"\\[ \t]*\n", " ", re.sub(r"(?m)^[ \t]*#.*\n", "", text))
     variables = dict(arguments)
     stages: dict[str, BuiltImage] = {}
     name = ""

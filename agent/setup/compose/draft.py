@@ -100,7 +100,7 @@ class StackDraft:
         if path in service.secrets:
             self.compose_secrets.add(service.secrets[path])
             return {"password_file": f"{SECRETS_DIR}/{service.secrets[path]}"}
-        password = (service.read_file(path) or "").partition("\n")[0].rstrip("\r")
+        password = (service.read_file(path) or "").partition("\n")[0]
         return self.password_option(service, password) if password else None
 
 

@@ -167,7 +167,7 @@ def read_variables(path: Path) -> dict[str, str]:
     """Return the variables of an environment file, or none if it does not exist. Raises ConfigurationError."""
     if not path.is_file():
         return {}
-    text = "\n".join(read_text(path, errors="replace").removeprefix("\ufeff").replace("\r\n", "\n").split("\r"))
+    text = read_text(path, errors="replace")
     try:
         return variables.read_file(text, ImportResult())
     except ConfigurationError as error:

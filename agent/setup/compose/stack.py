@@ -136,7 +136,7 @@ def assemble(
     existing = _read_existing(output)
     keys = _configuration(draft, copy.deepcopy(existing), adoption, removed)
     overlay(keys, answers)
-    text = read_text(output) if keys == existing else render_configuration(keys)
+    text = read_text(output, newline="") if keys == existing else render_configuration(keys)
     parse(text, str(output), os.environ)
     published = {port for service in project.services.values() for port in service.published_ports}
     uses_socket = any(check.get("type") == "docker" for check in subsections(keys, "checks").values())

@@ -5,11 +5,11 @@ The secret is the first line of its file, without the line ending and without a 
 
 from __future__ import annotations
 
-import codecs
 import stat
 from functools import lru_cache, partial
 from pathlib import Path
 
+from agent.toolkit.decoding import decode
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.files import open_nonblocking
 from agent.toolkit.reloading_files import ReloadingFile
@@ -26,16 +26,14 @@ def read_secret(file: Path, *, trim: bool = False) -> str:
     """
     try:
         with open(file, "rb", opener=open_nonblocking) as stream:
-            line = stream.readline(MAX_SECRET_BYTES + 8).removeprefix(codecs.BOM_UTF8).rstrip(b"\n").partition(b"\r")[0]
+            content = stream.read(MAX_SECRET_BYTES + 8)
     except OSError as error:
         raise ConfigurationError((f"cannot read {file}: {error.strerror or 'unknown error'}",)) from None
-    if len(line) > MAX_SECRET_BYTES:
+    line = decode(content, "replace").partition("\n")[0]
+    if len(line.encode()) > MAX_SECRET_BYTES:
         raise ConfigurationError((f"{file}: the first line is longer than {size_text(MAX_SECRET_BYTES)}; expected only the secret",))
-    try:
-        secret = line.decode().strip() if trim else line.decode()
-    except UnicodeDecodeError:
-        secret = None
-    if secret is None or "\0" in secret:
+    secret = line.strip() if trim else line
+    if line.count("\ufffd") > content.count("\ufffd".encode()) or "\0" in secret:
         raise ConfigurationError((f"{file}: invalid UTF-8 text; save the file as UTF-8",))
     if not secret:
         raise ConfigurationError((f"{file}: the first line is empty; expected the secret",))
@@ -74,7 +72,7 @@ def read_small_file(file: Path, max_bytes: int, size_hint: str) -> str:
     if len(content) > max_bytes:
         raise ConfigurationError((f"{file}: the file is larger than {size_text(max_bytes)}; {size_hint}",))
     try:
-        return content.decode("utf-8-sig")  # strips the byte order mark that Windows adds
+        return decode(content)
     except UnicodeDecodeError:
         raise ConfigurationError((f"{file}: invalid UTF-8",)) from None
 

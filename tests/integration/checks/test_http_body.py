@@ -68,7 +68,6 @@ async def test_message_has_the_actual_value_but_never_a_whole_object() -> None:
     ("body", "headers"),
     [
         ('{"city": "Köln"}'.encode("latin-1"), {"Content-Type": "application/json; charset=ISO-8859-1"}),
-        ('{"city": "Köln"}'.encode("latin-1"), {}),
         ('{"city": "Köln"}'.encode("utf-8-sig"), {"Content-Type": "application/json; charset=ISO-8859-1"}),
         ('{"city": "Köln"}'.encode("utf-16"), {}),
         ('{"city": "Köln"}'.encode(), {"Content-Type": "application/json; charset=zlib"}),
@@ -80,6 +79,15 @@ async def test_message_has_the_actual_value_but_never_a_whole_object() -> None:
 async def test_body_is_decompressed_and_decoded(body: bytes, headers: dict[str, str]) -> None:
     result = await probe(body, headers, expect_text="Köln", expect_regex="K.ln", expect_json={"city": "Köln"})
     assert (result.status, result.causes) == HEALTHY
+
+
+async def test_character_set_is_not_guessed() -> None:
+    body = "Störung in Köln".encode("latin-1")
+    for condition in ("expect_text", "reject_text"):
+        result = await probe(body, **{condition: "Köln"})
+        assert (result.status, "the body is not UTF-8" in result.sentence) == (Status.UNKNOWN, True)
+    assert (await probe(body, expect_text="in K")).status is Status.HEALTHY
+    assert (await probe("\ufffd in Köln\r\n".encode(), expect_regex="Köln\r")).status is Status.HEALTHY
 
 
 @pytest.mark.parametrize(

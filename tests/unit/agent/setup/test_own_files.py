@@ -94,6 +94,18 @@ def test_no_build_context_has_a_secret(service: str, files: dict[str, str]) -> N
     assert not Path("ci/.dockerignore").exists()
 
 
+def test_files_that_were_saved_on_windows_keep_their_line_ends() -> None:
+    Path("Dockerfile").write_text("FROM a\n", encoding="utf-8")
+    Path(".dockerignore").write_bytes(b"a\r\nb\r\n")
+    assert run(["init", *STACK.split()]) == 0
+    assert Path(".dockerignore").read_bytes() == b"a\r\nb\r\n/quorate/secrets\n"
+    configuration = Path("quorate/quorate.yaml")
+    configuration.write_bytes(configuration.read_bytes().replace(b"\n", b"\r\n"))
+    before = contents()
+    assert run(["init", *STACK.split()]) == 0
+    assert contents() == before
+
+
 def test_context_above_the_compose_file_has_no_secret() -> None:
     Path("deploy").mkdir()
     Path("deploy/compose.yaml").write_text("services: {app: {build: .., expose: [80]}}\n")

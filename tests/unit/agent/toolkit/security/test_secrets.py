@@ -52,12 +52,14 @@ def test_file_paths_and_ordinary_keys_are_not_secret(key: str) -> None:
         (b"abc", "abc"),
         (b" a c \n", " a c "),
         (b"abc\n\n", "abc"),
+        ("ü\r\n".encode("utf-16"), "ü"),
+        ("a\ufffd".encode(), "a\ufffd"),
         (b"\xef\xbb\xbfabc \r\nrotated in May \xff\n", "abc "),
         (b"abc\rmore", "abc"),
         ("gr\u00fcn\u2028x\n".encode(), "gr\u00fcn\u2028x"),
         (b"\xef\xbb\xbf" + b"x" * MAX_SECRET_BYTES + b"\r\n", "x" * MAX_SECRET_BYTES),
     ],
-    ids=range(7),
+    ids=range(9),
 )
 def test_only_the_first_line_of_a_secret_file_is_read(tmp_path: Path, content: bytes, secret: str) -> None:
     file = tmp_path / "secret"

@@ -27,7 +27,7 @@ from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.instant import NANOSECONDS
 from agent.toolkit.security.masked_output import masked_output
 from agent.toolkit.security.masking import mask, remember, secrets_in_variables
-from agent.toolkit.system.memory import use_single_arena
+from agent.toolkit.system.memory import tune_allocator
 from agent.toolkit.waiting import wait_for_future
 from checks.base import Result, Status
 from checks.findings import Cause
@@ -49,7 +49,7 @@ GC_AFTER_OBJECTS = 10_000
 
 def work(mode: str, descriptor: int, activity: Activity) -> NoReturn:
     """In mode `run`, serve the agent on the socket `descriptor`. In mode `validate`, write the problems of a configuration to it."""
-    use_single_arena()
+    tune_allocator()
     threading.stack_size(THREAD_STACK_BYTES)
     os.set_inheritable(descriptor, False)  # noqa: FBT003 - positional only
     try:

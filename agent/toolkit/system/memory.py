@@ -6,11 +6,19 @@ import ctypes
 
 ARENA_MAX = -8
 """The mallopt parameter for the maximum number of arenas."""
+MMAP_THRESHOLD = -3
+"""The mallopt parameter for the size from which a block is mapped separately, instead of extending the heap."""
+LARGE_BLOCK_BYTES = 64 * 1024
 
 
-def use_single_arena() -> None:
-    """Make all threads share one malloc arena, so that each does not keep its own free memory. Call this before starting threads."""
+def tune_allocator() -> None:
+    """Keep free memory from accumulating. Call this before starting threads.
+
+    All threads share one arena, so that none keeps free memory of its own. Large blocks never extend the heap: asyncio allocates 256 kB for
+    each read and then shrinks it, and the remains would divide the heap into ever more gaps that are too small for the next read.
+    """
     _call("mallopt", ARENA_MAX, 1)
+    _call("mallopt", MMAP_THRESHOLD, LARGE_BLOCK_BYTES)
 
 
 def release_free_memory() -> None:

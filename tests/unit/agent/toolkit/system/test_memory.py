@@ -4,12 +4,12 @@ import sys
 SCRIPT = """
 import re, threading
 from pathlib import Path
-from agent.toolkit.system.memory import release_free_memory, use_single_arena
+from agent.toolkit.system.memory import release_free_memory, tune_allocator
 
 def used_kb():
     return int(re.search(r"RssAnon:\\s+(\\d+)", Path("/proc/self/status").read_text())[1])
 
-use_single_arena()
+tune_allocator()
 kept = [bytes(1000) for _ in range(60_000)]
 last = kept[-1]
 full = used_kb()

@@ -156,11 +156,11 @@ class Cluster:
     def start_watchdog(self, name: str) -> None:
         state = self.directory / "state" / name
         state.mkdir(parents=True, exist_ok=True, mode=0o700)
-        command = [sys.executable, "-m", "agent", "watchdog", "--state-dir", str(state)]
+        command = [sys.executable, "-P", "-m", "agent", "watchdog", "--state-dir", str(state)]
         self.supervisor.start(Program(f"watchdog {name}", command, self.directory / f"{name}.watchdog.log", self.environment))
 
     def start_agent(self, name: str) -> None:
-        command = [sys.executable, "-m", "agent", "agent", "--config", str(self.config_file), "--node", name]
+        command = [sys.executable, "-P", "-m", "agent", "agent", "--config", str(self.config_file), "--node", name]
         self.supervisor.start(Program(f"agent {name}", command, self.directory / f"{name}.agent.log", self.environment))
 
     def set_checks(self, levels: tuple[str, ...]) -> None:

@@ -48,7 +48,7 @@ class Parts:
     in_container: bool = False
     tokens: TokenFile | None = None
     peer_keys: AcceptedKeys | None = None
-    peers: PeerClient | None = None
+    peers: "PeerClient | None" = None  # noqa: UP037 - a dataclass would import it
     watchdog: WatchdogClient | None = None
     failsafe_voters: dict[str, FailsafeVoter] = field(default_factory=dict)
     groups: dict[str, GroupLoop] = field(default_factory=dict)

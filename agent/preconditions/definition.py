@@ -53,8 +53,8 @@ class Scope(StrEnum):
 class RunningAgent:
     """The agent in which a test runs."""
 
-    parts: Parts
-    scheduler: Scheduler
+    parts: "Parts"  # noqa: UP037 - a dataclass would import it
+    scheduler: "Scheduler"  # noqa: UP037 - a dataclass would import it
     configuration_path: Path
     environment: Mapping[str, str]
     history_error: Callable[[], str]

@@ -33,7 +33,7 @@ lazy from actions.clouds.aws import ElasticIp, VpcRoutes
 lazy from actions.clouds.commands import CommandAssignment
 lazy from actions.clouds.hetzner import HetznerFloatingIp
 
-EXTRAS: Mapping[str, str] = {"dns": "dns", "boto3": "route53", "pyroute2": "net"}
+EXTRAS: Mapping[str, str] = {"dns": "dns", "boto3": "route53"}
 """The quorate extra that installs each library."""
 
 

@@ -48,7 +48,7 @@ def watchdog(context: typer.Context) -> None:
     Example: quorate watchdog --help
     """
     # The watchdog's process must not import anything else. `agent.__main__` ensures that, so replace this process with a new one.
-    os.execv(sys.executable, [sys.executable, "-m", "agent", "watchdog", *context.args])  # noqa: S606 - no shell, by design
+    os.execv(sys.executable, [sys.executable, "-P", "-m", "agent", "watchdog", *context.args])  # noqa: S606 - no shell, by design
 
 
 @app.command()

@@ -219,7 +219,7 @@ def hung_disk(monkeypatch: pytest.MonkeyPatch) -> Iterator[threading.Event]:
             is_working.wait(WAIT_LIMIT_S)
             super().__init__(*arguments)
 
-    monkeypatch.setattr(docker_sdk, "Client", SlowClient)
+    monkeypatch.setattr("agent.toolkit.clients.docker_client.Client", SlowClient)
     yield is_working
     is_working.set()
 

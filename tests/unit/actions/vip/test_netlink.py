@@ -6,8 +6,7 @@ from socket import if_nametoindex
 import pytest
 
 from actions.base import ActionError
-from actions.vip.interfaces import assignments_of, put_address
-from actions.vip.netlink import open_netlink
+from actions.vip.interfaces import assignments_of, put_address, remove_address
 from tests.unit.actions.netns import ip, veth_pair
 
 pytestmark = pytest.mark.smoke
@@ -21,15 +20,13 @@ def network() -> Iterator[None]:
         yield
 
 
-async def test_address_lifetime_counts_down_and_removal_is_idempotent() -> None:
-    async with open_netlink() as kernel:
-        near = if_nametoindex("near")
-        put_address(near, VIP6, 7, has_prefix_route=True)
-        (assigned,) = assignments_of(VIP6.ip)
-        assert re.search(r"valid_lft [67]sec", ip("addr", "show", "to", str(VIP6.ip)))
-        await kernel.remove_address(assigned)
-        await kernel.remove_address(assigned)
-        assert assignments_of(VIP6.ip) == []
+def test_address_lifetime_counts_down_and_removal_is_idempotent() -> None:
+    put_address(if_nametoindex("near"), VIP6, 7, has_prefix_route=True)
+    (assigned,) = assignments_of(VIP6.ip)
+    assert re.search(r"valid_lft [67]sec", ip("addr", "show", "to", str(VIP6.ip)))
+    remove_address(assigned)
+    remove_address(assigned)
+    assert assignments_of(VIP6.ip) == []
 
 
 def test_existing_prefix_route_does_not_get_a_lifetime() -> None:

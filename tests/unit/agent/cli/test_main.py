@@ -183,3 +183,12 @@ def test_command_table_matches_the_command_modules() -> None:
 def test_the_help_has_every_summary_in_full(quorate: Run) -> None:
     help_text = " ".join(quorate("--help").out.split())
     assert [command.name for command in COMMANDS if f"{command.name} {command.summary}" not in help_text] == []
+
+
+def test_packages_in_the_working_directory_are_not_taken_for_ours(tmp_path):
+    for name in ("agent", "checks", "actions"):
+        (tmp_path / name).mkdir()
+        (tmp_path / name / "__init__.py").write_text("raise SystemExit('the package of another project')")
+    command = [sys.executable, "-m", "quorate", "config", "schema"]
+    result = subprocess.run(command, check=False, capture_output=True, text=True, cwd=tmp_path, timeout=240)
+    assert (result.returncode, result.stderr) == (0, "")

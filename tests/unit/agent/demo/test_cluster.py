@@ -125,8 +125,8 @@ async def test_each_member_gets_a_watchdog_and_an_agent(cluster: Cluster) -> Non
     watchdog = programs["watchdog pg2"]
     agent = programs["agent pg2"]
     state = cluster.directory / "state" / "pg2"
-    assert list(watchdog.command) == [sys.executable, "-m", "agent", "watchdog", "--state-dir", str(state)]
-    assert list(agent.command) == [sys.executable, "-m", "agent", "agent", "--config", str(cluster.config_file), "--node", "pg2"]
+    assert list(watchdog.command) == [sys.executable, "-P", "-m", "agent", "watchdog", "--state-dir", str(state)]
+    assert list(agent.command) == [sys.executable, "-P", "-m", "agent", "agent", "--config", str(cluster.config_file), "--node", "pg2"]
     assert stat.S_IMODE(state.stat().st_mode) == 0o700
     assert agent.environment == watchdog.environment == {"X": "y"}
     cluster.start_watchdog("pg2")

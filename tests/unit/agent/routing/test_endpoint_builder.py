@@ -1,5 +1,5 @@
+import asyncio
 import re
-import sys
 from functools import partial
 
 import pytest
@@ -18,6 +18,7 @@ from tests.contract.proxy_harness import MemoryPauses
 from tests.unit.actions.clouds.entries import PG1, endpoint_of
 from tests.unit.agent.engines.sentinel.test_loop import CONFIG_TEXT as SENTINEL_CONFIG
 from tests.unit.agent.node_harness import ShiftedClock
+from tests.unit.without_package import call_without
 
 CONFIG_TEXT = """\
 coordination: {local: {path: /var/lib/quorate/coordination.sqlite}}
@@ -78,28 +79,28 @@ def test_leader_address_uses_the_members_own_port(configuration: Configuration) 
     assert local_leader(configuration, "pg-main", "pg1") == Leader("pg-main", 0, "pg1", "192.0.2.11", 5433)
 
 
-@pytest.mark.parametrize(("package", "client", "extra"), [("dns", "rfc2136_servers", "dns"), ("boto3", "route53_client", "route53")])
-async def test_missing_package_makes_only_its_own_endpoint_unavailable(
-    configuration: Configuration, monkeypatch: pytest.MonkeyPatch, package: str, client: str, extra: str
-) -> None:
-    clients = (f"actions.dns.{client}", "actions.aws_client")
-    for name in [name for name in sys.modules if name == package or name.startswith(f"{package}.") or name in clients]:
-        monkeypatch.delitem(sys.modules, name)
-    monkeypatch.setitem(sys.modules, package, None)
+def expect_one_unavailable_endpoint(package, extra):
+    configuration = parse(CONFIG_TEXT, "f", {})
     endpoints = build_endpoints("pg-main", configuration.groups["pg-main"])
     assert len(endpoints) == 5
-    unavailable = next(endpoint for endpoint in endpoints if isinstance(endpoint, UnavailableEndpoint))
+    (unavailable,) = (endpoint for endpoint in endpoints if isinstance(endpoint, UnavailableEndpoint))
     with pytest.raises(ActionError, match=rf"follows_leader\[\d\] .* {package}\..* {re.escape(install_command(extra))}$"):
-        await unavailable.read_state(local_leader(configuration, "pg-main", "pg1"))
+        asyncio.run(unavailable.read_state(local_leader(configuration, "pg-main", "pg1")))
 
 
-async def test_missing_sdk_of_a_cloud_names_its_extra(monkeypatch: pytest.MonkeyPatch) -> None:
-    for name in ("actions.clouds.hetzner", "actions.clouds.hetzner_client"):
-        monkeypatch.delitem(sys.modules, name, raising=False)
-    monkeypatch.setitem(sys.modules, "hcloud", None)
+@pytest.mark.parametrize(("package", "extra"), [("dns", "dns"), ("boto3", "route53")])
+def test_missing_package_makes_only_its_own_endpoint_unavailable(package, extra):
+    call_without(package, expect_one_unavailable_endpoint, package, extra)
+
+
+def expect_the_extra_of_hetzner():
     cloud = {"provider": "hetzner", "servers": {"pg1": 1}, "url": "http://127.0.0.1:1"}
     with pytest.raises(ActionError, match=rf"hcloud\..* {re.escape(install_command('hetzner'))}$"):
-        await endpoint_of({"address": "203.0.113.10/32", "cloud": cloud}).verify_access(PG1)
+        asyncio.run(endpoint_of({"address": "203.0.113.10/32", "cloud": cloud}).verify_access(PG1))
+
+
+def test_missing_sdk_of_a_cloud_names_its_extra():
+    call_without("hcloud", expect_the_extra_of_hetzner)
 
 
 async def test_sentinel_group_gets_endpoints_on_members_but_not_on_witnesses() -> None:

@@ -1,11 +1,10 @@
-import sys
-
 import pytest
 
 from agent.configuration.model import Group
 from agent.routing.vip_builder import build_vips
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.extras import install_command
+from tests.unit.without_package import call_without
 
 
 def types_and_names(*vips: dict[str, object]) -> list[tuple[str, str]]:
@@ -40,11 +39,13 @@ def test_each_address_gets_its_own_vip_and_routes_come_after_their_source() -> N
     assert types_and_names({"address": "192.0.2.100/32", "cloud": elastic_ip}) == types_and_names() == []
 
 
-def test_vip_without_pyroute2_gives_one_configuration_error(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setitem(sys.modules, "pyroute2", None)
-    for module in ("actions.vip.netlink", "actions.vip.address", "agent.routing.gateway_route"):
-        monkeypatch.delitem(sys.modules, module, raising=False)
+def expect_an_error_only_for_routes():
+    assert types_and_names({"address": "192.0.2.100/24"}) == [("NetlinkVip", "vip 192.0.2.100")]
     with pytest.raises(ConfigurationError) as caught:
-        types_and_names({"address": "192.0.2.100/24"})
-    expected = f"groups.pg-main.follows_leader: a vip requires the Python package pyroute2. Install it with {install_command('net')}"
+        types_and_names({"address": "192.0.2.100/24", "routes": ({"to": "default", "via": "192.0.2.1"},)})
+    expected = f"groups.pg-main.follows_leader: routes require the Python package pyroute2. Install it with {install_command('net')}"
     assert caught.value.problems == (expected,)
+
+
+def test_only_routes_need_pyroute2():
+    call_without("pyroute2", expect_an_error_only_for_routes)

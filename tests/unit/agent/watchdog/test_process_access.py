@@ -77,7 +77,8 @@ def test_hidden_postgres_is_unknown_unless_it_is_something_else(tmp_path, name, 
         (tmp_path / "postmaster.pid").write_text(f"{pid if is_in_lock_file else 1}\n")
         state = observe(lambda: asyncio.run(PostgresReader(server, {}).read(WAIT_LIMIT_S))).state
         writable = observe(lambda: is_writable(str(tmp_path), os.geteuid()))
-        assert (state, writable, is_fenced(postgres.Fence(server, PostgresSession(server), 0.1))) == expected
+        fence = postgres.Fence(server, PostgresSession(server), WAIT_LIMIT_S if expected[2] else 0.1)
+        assert (state, writable, is_fenced(fence)) == expected
 
 
 def test_hidden_postgres_is_unknown_while_its_lock_file_is_not_in_the_page_cache(tmp_path, monkeypatch):

@@ -15,7 +15,7 @@ def test_agent_command_passes_config_path_and_node_name(quorate: Run, monkeypatc
         received.append((configuration_path, node))
         return 7
 
-    monkeypatch.setattr("agent.daemon.app.run_agent", run_agent)
+    monkeypatch.setattr("agent.cli.commands.agent_commands.run_agent", run_agent)
     assert quorate("agent", "--config", "/x.yaml", "--node", "pg1").code == 7
     assert received == [(Path("/x.yaml"), "pg1")]
 
@@ -39,7 +39,7 @@ def test_demo_command_passes_its_options(quorate: Run, monkeypatch: pytest.Monke
         received.extend((pg_bin, watch, output))
         return 1
 
-    monkeypatch.setattr("agent.demo.demo.run", run_demo)
+    monkeypatch.setattr("agent.cli.commands.agent_commands.run_demo", run_demo)
     assert quorate("demo", "--pg-bin", "/usr/bin", "--watch", "--output", "json").code == 1
     assert received == [Path("/usr/bin"), True, "json"]
 
@@ -48,4 +48,4 @@ def test_watchdog_command_execs_a_fresh_process(monkeypatch: pytest.MonkeyPatch)
     executed: list[list[str]] = []
     monkeypatch.setattr("os.execv", lambda _path, argv: executed.append(argv))
     run(["watchdog", "--state-dir", "/x", "--help"])
-    assert executed == [[sys.executable, "-m", "agent", "watchdog", "--state-dir", "/x", "--help"]]
+    assert executed == [[sys.executable, "-P", "-m", "agent", "watchdog", "--state-dir", "/x", "--help"]]

@@ -51,7 +51,7 @@ SHARDS = {
     "scenarios-busy": _scenarios("busy/"),
     "scenarios-three-sites": _scenarios("three_sites"),
     "scenarios-two-sites": _scenarios("two_sites"),
-    "scenarios-upgrades": _scenarios("upgrade versions first_day"),
+    "scenarios-upgrades": _scenarios("upgrade first_day"),
     "scenarios-a-b": _scenarios("[a-b]"),
     "scenarios-c": _scenarios("c"),
     "scenarios-d-h": _scenarios("[d-h]"),

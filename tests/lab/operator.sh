@@ -184,10 +184,6 @@ start_with_release() {
     mkdir "$LAB/released"
     git -C "$PYTHONPATH" archive "$1" agent checks actions | tar -x -C "$LAB/released"
     sed -i 's/^__version__ = "[^"]*/&+released/' "$LAB/released/agent/__init__.py"
-    if [[ ! -e $LAB/released/agent/watchdog/linux.py ]]; then
-        cp "$PYTHONPATH/tests/lab/linux_calls.py" "$LAB/released/agent"
-        echo 'from agent.linux_calls import supply; supply()' >> "$LAB/released/agent/__init__.py"
-    fi
     python -m compileall -qq "$LAB/released"
     local file
     for file in "$LAB"/*/quorate.yaml; do ln -s "$LAB/released" "${file%/*}/installed"; done
@@ -208,15 +204,14 @@ runs_version() {
     prints "$(grep -Po '__version__ = "\K[^"]+' "$directory/agent/__init__.py")" api status version
 }
 
-# install_version this|released [agent|watchdog]: upgrade or downgrade this host, as docs/upgrade.md says. The agent must keep its saved
-# state. With a second argument, only that process is restarted, as the Debian package does with a leader's agent.
+# install_version this|released: upgrade or downgrade this host, as docs/upgrade.md says. The agent must keep its saved state.
 install_version() {
-    if [[ ${2:-} != watchdog ]] && runs_version "$1"; then echo "$QUORATE_NODE already runs $1"; return 1; fi
+    if runs_version "$1"; then echo "$QUORATE_NODE already runs $1"; return 1; fi
     quorate pause main --reason upgrade --yes
     rm -f "$LAB/$QUORATE_NODE/installed"
     test "$1" = this || ln -s "$LAB/released" "$LAB/$QUORATE_NODE/installed"
     local pid pids
-    pids=$(pgrep -f "[a]gent (${2:-agent|watchdog}) --")
+    pids=$(pgrep -f "[a]gent (agent|watchdog) --")
     kill $pids
     for pid in $pids; do eventually test ! -e "/proc/$pid"; done
     eventually curl -sf -o /dev/null "http://192.0.2.1${QUORATE_NODE#h}:8480/readyz"

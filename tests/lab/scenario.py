@@ -204,7 +204,7 @@ class Scenario(StrictModel):
     settings: dict[str, str | int] = Field(default_factory=dict)
     """The settings of each member's server. They override the lab's defaults."""
     database: Literal["used", "fresh"] = "used"
-    """A used Postgres has what an application leaves behind (postgres_template.py). Earlier releases and pgbench need a fresh one."""
+    """A used Postgres has what an application leaves behind (postgres_template.py). The last release and pgbench need a fresh one."""
     busy: Busy | None = None
     backups: bool = False
     """Whether the group has a pgBackRest repository that all hosts share. A script creates the stanza with `quorate backup setup`."""

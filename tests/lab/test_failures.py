@@ -111,12 +111,6 @@ def test_scenario(name: str, coordinator: str, monkeypatch: pytest.MonkeyPatch, 
     run(name, coordinator)
 
 
-@pytest.mark.timeout(RUN_TIMEOUT_S + 20)
-def test_upgrade_that_skips_the_last_release(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("RELEASE", "526c6d39")
-    run("upgrade_from_the_last_release", "consul")
-
-
 def test_the_watchdog_fences_on_a_busy_host() -> None:
     """This checks a single fence. `make lab` checks twenty, each against the limit of 500 ms."""
     command = [sys.executable, "-m", "tests.lab", "fences", *WITH_ETCD, "--runs", "1", "--output", "json"]

@@ -112,10 +112,6 @@ class PostgresLab:
     def has_all_standbys(self, leader: LabHost, members: Sequence[LabHost]) -> bool:
         streaming = leader.psql("SELECT application_name FROM pg_stat_replication WHERE state = 'streaming'")
         names = set((streaming or "").split())
-        if any(
-            (host.directory / "installed").exists() for host in members
-        ):  # the first release uses the plain node name as application_name
-            names |= {stream_name(name) for name in names}
         return {stream_name(host.name) for host in members if host is not leader} <= names
 
     def read_row_ids(self, leader: LabHost, timeout_s: float) -> frozenset[int] | None:

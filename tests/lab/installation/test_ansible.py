@@ -1,4 +1,4 @@
-"""Follows docs/ansible.md on three Debian hosts: creates a group, and takes one from release 0.5.0 to this checkout without a failover."""
+"""Follows docs/ansible.md on three Debian hosts: creates a group, and takes one from release 0.6.0 to this checkout without a failover."""
 
 import hashlib
 import os
@@ -28,8 +28,8 @@ from tests.polling import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(1800)]
 
-RELEASE = "d20b7106"
-RELEASE_VERSION = "0.5.0"
+RELEASE = "8be01954"
+RELEASE_VERSION = "0.6.0"
 ALL = set(THREE_HOSTS)
 QUICKLY = ("-e", "quorate_settle_s=5")
 SECRETS = ("peer.key", "monitor.password", "replication.password", "operator.token")
@@ -102,7 +102,7 @@ class Workstation:
 
 
 def prepare(hosts: DebianHosts, directory: Path, package: Path, released_package: Path) -> Workstation:
-    """Write the files with 0.4.0, and collect them. The primary then has this checkout's package, because 0.4.0 has no role to supply."""
+    """Write the files with the last release, and collect them. The primary then has this checkout's package, which supplies the role."""
     program = playbook_program("oldest")
     hosts.run_on("edge1", "apt-get -y -q purge 'postgresql*' && userdel postgres")
     for name in ("pg1", "pg2"):
@@ -116,7 +116,7 @@ def prepare(hosts: DebianHosts, directory: Path, package: Path, released_package
     hosts.shell("ssh pg1 tar -C /etc -c postgresql/15/main/pg_hba.conf | ssh pg2 tar -C /etc -x")
     for name in THREE_HOSTS:
         hosts.shell(
-            f"ssh pg1 cat /etc/quorate/consul.hcl | ssh {name} 'cat >> /etc/consul.d/consul.hcl; systemctl enable --now --no-block consul'"
+            f"ssh pg1 cat /etc/quorate/consul.hcl | ssh {name} 'cat > /etc/consul.d/consul.hcl; systemctl enable --now --no-block consul'"
         )
     directory.mkdir()
     (directory / package.name).symlink_to(package)

@@ -16,7 +16,7 @@ from tests.polling import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(1500), pytest.mark.usefixtures("namespaces")]
 
-RELEASE = "d20b710"
+RELEASE = "8be01954"
 ADD_FAILOVER = "quorate init --from compose.yaml --failover db --apply"
 NUMBERS = count(1)
 
@@ -230,8 +230,7 @@ def test_server_that_cannot_become_a_group_keeps_serving(stack: ShopStack) -> No
     assert stack.query("SHOW data_directory") == "/var/lib/postgresql/data"
 
 
-@pytest.mark.parametrize("is_converted", [True, False])
-def test_group_of_the_last_release_is_removed_with_every_row(stack: ShopStack, *, is_converted: bool) -> None:
+def test_group_of_the_last_release_is_upgraded_and_removed_with_every_row(stack: ShopStack) -> None:
     released = stack.docker.config_dir / "released"
     archive = subprocess.run(["/usr/bin/env", "git", "archive", RELEASE], check=False, capture_output=True, cwd=ROOT, timeout=120)
     if archive.returncode:
@@ -243,18 +242,9 @@ def test_group_of_the_last_release_is_removed_with_every_row(stack: ShopStack, *
     stack.shell(f"PYTHONPATH={released} {sys.executable} -P -m agent {ADD_FAILOVER.partition(' ')[2]}; docker compose up -d")
     stack.wait_until_healthy()
     switch_over(stack, "db-2")
-    files = "cat compose.override.yaml quorate/quorate.yaml quorate/image/* | sha256sum"
-    before = stack.shell(files)
-    length = len((stack.directory / "compose.override.yaml").read_bytes())
-    assert stack.shell(f"quorate init --from compose.yaml > /dev/null; {files}") == before
-    if is_converted:
-        advice = json.loads(stack.attempt("quorate doctor --output json")[1])
-        assert "single_container" in {finding["topic"] for finding in advice["findings"]}
-        stack.follow("Convert an older group")
-        stack.assert_no_row_is_lost()
-        assert len((stack.directory / "compose.override.yaml").read_bytes()) < length
-        services = {"backend", "db", "db-1", "db-2", "quorate", "quorate-consul1", "quorate-consul2", "quorate-consul3"}
-        assert set(stack.shell("docker ps -a --format '{{.Label \"com.docker.compose.service\"}}'").split()) == services
+    stack.shell("quorate init --from compose.yaml && docker compose up -d quorate && docker compose up -d")
+    stack.wait_until_healthy()
+    stack.assert_no_row_is_lost()
     stack.follow("Remove failover")
     stack.assert_no_row_is_lost()
     assert stack.query("SELECT current_setting('data_directory'), count(*) FROM pg_replication_slots") == "/var/lib/postgresql/data|0"

@@ -1,7 +1,7 @@
 about: >-
-  The last release, or the commit in the environment variable RELEASE, runs a group under a write load. It manages a setting and a pg_hba
-  rule, takes a backup, records a failed check and silences it. One host after the other is upgraded, and the primary changes in both
-  directions while the versions are mixed. This version then uses everything that was stored. It needs a clone with its history.
+  The last release runs a group under a write load. It manages a setting and a pg_hba rule, takes a backup, records a failed check and
+  silences it. Its primary keeps a synchronous standby while the standbys are upgraded, and the primary changes in both directions while
+  the versions are mixed. This version then uses everything that was stored. It needs a clone with its history.
 start: {leader: h1, coordinator_leader: h2}
 group:
   durability: sync
@@ -12,7 +12,7 @@ database: fresh
 before:
   - host: h2
     shell: |
-      start_with_release ${RELEASE:-8be01954}
+      start_with_release 8be01954
       mkdir $LAB/site
       touch $LAB/site/page
       setsid python -m http.server -d $LAB/site 8001 < /dev/null &> /dev/null &
@@ -38,7 +38,9 @@ steps:
       touch $LAB/site/page
       eventually prints healthy api checks/page "check['status']"
       released quorate silence page --for 1h --reason move
+  - {wait: 0s, host: h1, shell: watch_sync_standby}
   - {wait: 0s, phase: the standbys are upgraded, host: [h2, h3], shell: install_version this}
+  - {wait: 5s, after: whole, host: h1, shell: always_had_sync_standby}
   - {after: whole, phase: failover from the old version to the new one, fault: kill_service, host: h1}
   - {after: takeover, host: h1, shell: "true"}
   - {after: whole, phase: switchover to the old version, host: h2, shell: quorate switchover main --to h1 --yes}

@@ -1,5 +1,5 @@
 about: >-
-  Version 0.5.0 runs a Redis group whose client waits for a replica. While one member is upgraded, the group fails over and switches over
+  Version 0.6.0 runs a Redis group whose client waits for a replica. While one member is upgraded, the group fails over and switches over
   in both directions. The other hosts follow. It needs a clone with its history.
 engine: redis
 hosts: {h1: {}, h2: {}, h3: {witness: true}}
@@ -8,7 +8,7 @@ settings: {appendonly: "yes"}
 group: {lease: {ttl: 10s}, vip: 192.0.2.100/24}
 workload: {wait_for: 1}
 before:
-  - {host: h1, shell: start_with_release d20b7106}
+  - {host: h1, shell: start_with_release 8be01954}
 steps:
   - {at: 1s, phase: a replica is upgraded, host: h2, shell: install_version this}
   - {after: whole, host: h2, shell: eventually quorate status --check}

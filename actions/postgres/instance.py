@@ -42,8 +42,6 @@ class Upstream:
     node: str
     host: str
     port: int
-    supports_stream_names: bool = True
-    """Whether its agent identifies a standby by `stream_name`. Older versions use the node name."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -119,8 +117,6 @@ class PostgresInstance(Instance):
         Postgres 17 on, sync_replication_slots reads the upstream's logical slots through it.
         """
         parameters = {"dbname": self.database}
-        if not upstream.supports_stream_names:
-            parameters["application_name"] = self.node
         if self.sender_timeout_s is not None:
             parameters["options"] = f"-c wal_sender_timeout={round(self.sender_timeout_s * 1000)}"
         if self.replication.password is not None:

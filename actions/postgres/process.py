@@ -170,7 +170,7 @@ def process_title(pid: int) -> str:
 def was_started_by_agent(pid: int, node: str) -> bool | None:
     """Return whether the node's agent started this postmaster, or None if its environment cannot be read.
 
-    Agents up to version 0.3.0 set only PGAPPNAME.
+    A postmaster outlives upgrades of quorate, and one that version 0.3.0 started has only PGAPPNAME.
     """
     try:
         environment = inspect(pid, "environ", lambda path: Path(path).read_bytes()).split(b"\0")

@@ -21,7 +21,7 @@ from agent.toolkit.threads import in_thread
 OWNER_FILE = "quorate.owner"
 RENEW_INTERVAL_S = 45.0
 OWNER_TIMEOUT_S = 90.0
-"""A group that has written nothing for this long is considered lost. Earlier releases wait no longer, so it cannot be raised."""
+"""A group that has written nothing for this long is considered lost. Agents of 0.6.0 wait no longer, so it cannot be raised."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +89,7 @@ def _write(file: Path, content: bytes, owner_uid: int) -> None:
 
 
 async def last_write_wall_s(stanza: Stanza, repository: Repository) -> float:
-    """Return when any server last archived WAL or a claim. Release 0.2.0 writes no claims."""
+    """Return when any server last archived WAL or a claim. A stanza may have no claim."""
     archived = await stanza.archived(repository)
     claim = await read_claim(stanza, repository)
     return max((*archived.values(), 0.0 if claim is None else claim.wall_s))

@@ -57,9 +57,7 @@ def record_position(config_file: Path, data_dir: Path, timeline: int, offset: in
     still_valid = [
         entry for entry in positions if entry.inode == position.inode and entry.bytes <= position.bytes and entry[1:] != position[1:]
     ]
-    rows = [
-        entry if entry.is_final else entry[:-1] for entry in [*still_valid, position][-MAX_POSITIONS:]
-    ]  # the format that earlier versions can read
+    rows = [*still_valid, position][-MAX_POSITIONS:]
     files.replace(data_dir / POSITIONS_FILE, json.dumps(rows), durable=True)
 
 

@@ -47,7 +47,7 @@ class Snapshot:
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """What restic stores as a snapshot: an RDB file, or the note of a restore. Release 0.2.0 ignores a note, and the tags added here."""
+    """What restic stores as a snapshot: an RDB file, or the note of a restore."""
 
     snapshot: Snapshot
     """For a note, only the time and the ID are set."""

@@ -48,6 +48,8 @@ def init_stack(
     if no_failover:
         if adoption is None:
             raise UsageError(f"--no-failover: the project has no failover group ({output.with_name(ADOPTION_FILE)} does not exist)")
+        if adoption.has_sidecars:
+            raise UsageError(f"the members of {adoption.group} have sidecars; convert it first (docs/compose.md#convert-an-older-group)")
         _remove_group(project, assemble(project, draft, output, answers, None, adoption), output, adoption, apply=apply)
     elif adoption is not None:
         _update_group(project, draft, output, answers, adoption, apply=apply)

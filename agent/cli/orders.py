@@ -44,14 +44,11 @@ class Confirmation:
 
 def plan_order(client: ApiClient, group: str, arguments: Arguments, site: str | None = None) -> tuple[str, PlanStatus]:
     """Request a plan, and return the node that made it and the plan. With `site`, the agent chooses the member."""
-    unknown_route = (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED)
     body = asdict(arguments) | ({} if site is None else {"site": site})
-    response = client.post(f"/api/v1/groups/{group}/orders/plan", body, also_accept=unknown_route, is_repeatable=True)
-    if response.status not in unknown_route:
-        return response.node, response.parsed(PlanStatus)
-    if client.only(response.node).get(f"/api/v1/groups/{group}", also_accept=HTTPStatus.NOT_FOUND).status == HTTPStatus.NOT_FOUND:
+    response = client.post(f"/api/v1/groups/{group}/orders/plan", body, also_accept=(HTTPStatus.NOT_FOUND,), is_repeatable=True)
+    if response.status == HTTPStatus.NOT_FOUND:
         raise Refused(f"the agent on {response.node} does not know the group {group}. Check its configuration, and restart it")
-    raise Refused(f"the agent on {response.node} is too old for this command. Finish the upgrade first")
+    return response.node, response.parsed(PlanStatus)
 
 
 def submit_order(client: ApiClient, group: str, arguments: Arguments, plan: PlanStatus, reason: str) -> OrderStatus:

@@ -43,10 +43,10 @@ class ReportedCheck:
     is_missing: bool = False
     """A gate names a component that the check does not have."""
     gate_status: Status | None = None
-    """The status of everything that the check tests, if `status` is only that of its liveness test. Older agents act on `status`."""
+    """The status of everything that the check tests, if `status` is only that of its liveness test."""
     gate_for_s: float = 0.0
     run_age_s: float | None = None
-    """The time since the last run began. None before the first, and from an agent up to 0.5.0."""
+    """The time since the last run began. None before the first."""
     has_just_failed: bool = False
     """The last run did not pass, which `status` shows only after `fall` runs."""
 
@@ -130,7 +130,7 @@ class NodeHealthReport:
     """Its overview in the coordinator is being kept up to date."""
     uptime_query: UptimeQuery | None = None
     uptime_answers: tuple[str, ...] | None = None
-    """The identities of the other nodes' queries that it has answered. None from an agent that records no availability."""
+    """The identities of the other nodes' queries that it has answered. Agents of 0.6.0 ask no node that omits them."""
     rerun: RerunRequest | None = None
 
 

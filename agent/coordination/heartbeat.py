@@ -6,11 +6,10 @@ change. Unknown keys are ignored, because a newer agent may have written them.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, fields, replace
+from dataclasses import dataclass, fields
 from functools import lru_cache
 
 from agent.coordination.values import DECODE_CACHE_SIZE
-from agent.decision.findings import Source, caution_of, fault
 from agent.decision.lease import member_key
 from agent.decision.ownership import Credential
 from agent.decision.transaction import Operation, Verb
@@ -24,13 +23,12 @@ _STORED_NAMES = {
     "shared_settings": "shared",
     "write_refusal": "refuses_writes",
     "unknown_replicas": "strangers",
-    "replication_name": "streams_as",
     "is_delayed": "replays_late",
     "epoch_state": "recollection",
 }
 """The keys that differ from the names of their fields."""
-_UNPUBLISHED = frozenset({"name", "heartbeat_at", "has_duplicate_name", "vips"})
-"""The reader determines the first three. The VIPs are stored as `_Extras.routes`."""
+_UNPUBLISHED = frozenset({"name", "heartbeat_at", "has_duplicate_name", "is_too_old", "vips"})
+"""The reader determines the first four. The VIPs are stored as `_Extras.routes`."""
 _PUBLISHED = tuple((field, _STORED_NAMES.get(field.name, field.name)) for field in fields(MemberView) if field.name not in _UNPUBLISHED)
 _UNKNOWN_TIME = to_json(Instant(0, 0))
 
@@ -65,8 +63,6 @@ class _Extras:
     standing: tuple[str, ...] = ()
     routes: tuple[_StoredVip, ...] = ()
     host: str = ""
-    caution: str = ""
-    """The member's findings, as agents up to 0.4.0 write and read them."""
     credential: Credential | None = None
 
 
@@ -78,10 +74,15 @@ def heartbeat_operation(group: str, heartbeat: Heartbeat) -> Operation:
 def encode_heartbeat(heartbeat: Heartbeat) -> bytes:
     member = heartbeat.member
     vips = tuple(_StoredVip(vip.name, vip.present, vip.conflicting_mac, vip.sentence) for vip in member.vips)
-    extras = _Extras(heartbeat.beat, heartbeat.armed_fences, vips, heartbeat.host, caution_of(member.findings), heartbeat.credential)
+    extras = _Extras(heartbeat.beat, heartbeat.armed_fences, vips, heartbeat.host, heartbeat.credential)
     stored = {field.name: item for field in fields(extras) if (item := getattr(extras, field.name)) != field.default}
     stored |= {key: item for field, key in _PUBLISHED if (item := getattr(member, field.name)) != field.default}
-    return dumps(stored)
+    return dumps(stored | _capabilities(member.name))
+
+
+def _capabilities(node: str) -> dict[str, object]:
+    """Return the keys without which an agent of 0.6.0 takes this one for an older one, and names the wrong synchronous standby."""
+    return {"streams_as": f"quorate/{node}", "reads_recent_history": True, "reads_required": True}
 
 
 @lru_cache(DECODE_CACHE_SIZE)
@@ -92,9 +93,8 @@ def decode_heartbeat(node: str, value: bytes) -> Heartbeat | None:
         extras = from_json(_Extras, stored)
         published = {field.name: stored[key] for field, key in _PUBLISHED if key in stored}
         vips = [{"name": vip.name, "present": vip.present, "conflicting_mac": vip.rival, "sentence": vip.sentence} for vip in extras.routes]
-        member = from_json(MemberView, {"name": node, "heartbeat_at": _UNKNOWN_TIME, "vips": vips, **published})
+        derived = {"name": node, "heartbeat_at": _UNKNOWN_TIME, "is_too_old": "reads_required" not in stored, "vips": vips}
+        member = from_json(MemberView, derived | published)
     except CodecError:
         return None
-    if extras.caution and not member.findings:
-        member = replace(member, findings=(fault(Source.SERVER, "warning", extras.caution),))
     return Heartbeat(extras.beat, member, extras.standing, extras.host, extras.credential)

@@ -32,6 +32,7 @@ DUPLICATE_WINDOW_S = 60.0
 
 An agent whose address is in use by the other one restarts repeatedly, with a heartbeat each time.
 """
+TOO_OLD = "its agent is older than 0.6.0, and cannot work with this version. Upgrade it (docs/upgrade.md)"
 
 
 @dataclass(frozen=True, slots=True)
@@ -227,7 +228,8 @@ def _parse_members(
 def _member_view(member: MemberView, seen: SeenHeartbeat) -> MemberView:
     """Return a node's view of itself, with what this node has observed about its heartbeats."""
     warning = seen.duplicate_name_warning(seen.seen_at)
-    return replace(member, heartbeat_at=seen.seen_at, problem=warning or member.problem, has_duplicate_name=bool(warning))
+    problem = warning or (TOO_OLD if member.is_too_old else member.problem)
+    return replace(member, heartbeat_at=seen.seen_at, problem=problem, has_duplicate_name=bool(warning))
 
 
 def _vote_view(voter: str, index: int, value: VoteValue) -> VoteView:

@@ -40,7 +40,7 @@ class ProxyReport:
     outage: str = ""
     """Why the proxy itself answers clients with an error."""
     unobserved: tuple[str, ...] | None = None
-    """The failures that `counts` does not include. An agent of version 0.2.0 does not report them."""
+    """The failures that `counts` does not include. None if nothing was counted."""
     client_connections: int | None = None
     """The open connections on which a client may be waiting, if the proxy knows them instead of `open_requests`."""
 

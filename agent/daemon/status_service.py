@@ -284,7 +284,7 @@ def _with_times(watch: GroupWatch, member: MemberStatus, view: View, now: Instan
 
 
 def _cause(writes: WriteAvailability, view: View) -> str:
-    """Return why a running primary refuses writes. An older agent names no cause, and a newer one may name one that is unknown here."""
+    """Return why a running primary refuses writes. A newer agent may name a cause that is unknown here."""
     member = view.members.get(writes.node or "")
     if writes.accepts_writes is not False or member is None or not member.write_refusal or member.write_refusal != writes.sentence:
         return ""
@@ -297,7 +297,6 @@ def _local_coordination(view: View) -> CoordinationView:
 
 
 def _niceness_of(pid: int) -> int | None:
-    """The greeting cannot carry it, because an older agent rejects a message with an unknown field."""
     try:
         return os.getpriority(os.PRIO_PROCESS, pid)
     except OSError:

@@ -127,7 +127,7 @@ def warning(source: Source, name: str, sentence: str, subject: str = "", node: s
 
 
 def caution_of(findings: Iterable[Finding]) -> str:
-    """Return a member's faults as one text, for `problem` in its status and for agents up to 0.4.0."""
+    """Return a member's faults as one text, for `problem` in its status."""
     return ". ".join(finding.sentence for finding in findings if finding.degrades)
 
 

@@ -1,7 +1,7 @@
 """The lease record, which is the value of the lease key, and its encoding. Pure.
 
-An older format version is read with defaults for the missing fields. A newer one is unreadable: it counts as a change and never as a free
-lease, so that an older agent never takes over a lease that it does not understand.
+A missing optional field takes its default. A newer format version is unreadable: it counts as a change and never as a free lease, so that
+an agent never takes over a lease that it does not understand.
 """
 
 from __future__ import annotations
@@ -17,10 +17,9 @@ MAX_CLOCK_RATE = 1 + RATE_ERROR
 MIN_CLOCK_RATE = 1 - RATE_ERROR
 
 RECORD_VERSION = 2
-"""The format version that is written. Version 1, which is still read, has one fencing wait and no `shared` or `forced_epochs`."""
-OLDEST_VERSION = 1
+"""The format version of a record without overrides."""
 NEWEST_VERSION = 3
-"""The format version of a record with overrides. An agent that cannot read it does not rewind a member whose data must be kept."""
+"""The format version of a record with overrides."""
 MAX_OVERRIDES = 8
 MAX_DEBTS = 4
 """The most pending fencing waits in a record. At the limit, no further takeover is forced."""
@@ -202,16 +201,16 @@ class LeaseRecord:
     forced_epochs: tuple[int, ...] = ()
     """The epochs that a quorum ended, by a forced takeover or by making the leader step down. The newest is last. A resume clears them."""
     shared: str = ""
-    """A summary of the settings that all members must agree on. It is empty if the writer predates this field."""
+    """A summary of the settings that all members must agree on."""
     protocol: int = RECORD_VERSION
     acknowledged: Acknowledged | None = None
-    """None if the engine has no durable position, or if the writer predates this field. Older agents ignore it."""
+    """None if the engine has no durable position, or none is recorded yet."""
     overrides: tuple[Override, ...] = ()
     """The latest forced failovers and recoveries, the newest last. See divergence.py."""
     has_unprotected_commits: bool = False
-    """Whether the primary may have acknowledged commits that the sync set lacks. Older agents ignore it."""
+    """Whether the primary may have acknowledged commits that the sync set lacks."""
     lost_bytes: int | None = None
-    """How much of its predecessor's writes the holder lacks at least or, after a release, the `heir`. Older agents ignore it.
+    """How much of its predecessor's writes the holder lacks at least or, after a release, the `heir`.
 
     It is 0 only if nothing is lost, and None if a loss cannot be excluded. It is reported, and affects no election.
     """
@@ -220,7 +219,7 @@ class LeaseRecord:
     lossless_since: int | None = None
     """No takeover has lost an acknowledged write of this timeline or a later one. Read it with `divergence.lossless_since`."""
     complete_servers: tuple[CompleteServer, ...] | None = None
-    """For Redis in `sync`, the runs of the holder's and the sync set's servers. See held_replies.py. Older agents ignore it."""
+    """For Redis in `sync`, the runs of the holder's and the sync set's servers. See held_replies.py. Agents of 0.6.0 ignore it."""
 
     @property
     def protects_commits(self) -> bool:
@@ -306,8 +305,8 @@ def decode_record(value: bytes) -> LeaseRecord:
     """Decode a stored record. Raise UnreadableRecord if it is invalid or has an unsupported version."""
     try:
         raw = cast("dict[str, object]", json.loads(value))
-        if not OLDEST_VERSION <= _integer(raw["protocol"]) <= NEWEST_VERSION:
-            supported = f"{OLDEST_VERSION} to {NEWEST_VERSION}"
+        if not RECORD_VERSION <= _integer(raw["protocol"]) <= NEWEST_VERSION:
+            supported = f"{RECORD_VERSION} to {NEWEST_VERSION}"
             raise UnreadableRecord(f"the lease record has protocol version {raw['protocol']!r}, but this agent supports {supported}")
         return _record_of(raw)
     except UnreadableRecord:
@@ -326,7 +325,6 @@ def is_of_a_newer_version(value: bytes) -> bool:
 
 def _record_of(raw: dict[str, object]) -> LeaseRecord:
     sync_set = raw["sync_set"]
-    is_version_1 = raw["protocol"] == OLDEST_VERSION
     return LeaseRecord(
         group=_text(raw["group"]),
         holder=_text(raw["holder"]),
@@ -345,12 +343,12 @@ def _record_of(raw: dict[str, object]) -> LeaseRecord:
         heir=None if raw["heir"] is None else _text(raw["heir"]),
         final_position=_position_of(raw["final_position"]),
         wrote_to=_position_of(raw.get("wrote_to")),
-        debts=_version_1_debts(raw["debt"]) if is_version_1 else tuple(_debt_of(_list(d)) for d in _list(raw["debts"])),
+        debts=tuple(_debt_of(_list(d)) for d in _list(raw["debts"])),
         system_identifier=None if raw["system_identifier"] is None else _text(raw["system_identifier"]),
         prior_wait_s=_seconds(raw["prior_wait_s"]),
         cause=_text(raw["cause"]),
-        forced_epochs=() if is_version_1 else tuple(_integer(e) for e in _list(raw["forced_epochs"])),
-        shared="" if is_version_1 else _text(raw["shared"]),
+        forced_epochs=tuple(_integer(e) for e in _list(raw["forced_epochs"])),
+        shared=_text(raw["shared"]),
         acknowledged=_acknowledged_of(raw.get("acknowledged")),
         overrides=tuple(_override_of(_list(o)) for o in _list(raw.get("overrides", []))),
         has_unprotected_commits=_boolean(raw.get("has_unprotected_commits", False)),
@@ -396,14 +394,6 @@ def _position_of(raw: object) -> Position | None:
 def _debt_of(raw: list[object]) -> Debt:
     epoch, node, wait_s, incarnation, nonce = raw
     return Debt(_integer(epoch), _text(node), _seconds(wait_s), _text(incarnation), _text(nonce))
-
-
-def _version_1_debts(raw: object) -> tuple[Debt, ...]:
-    """Decode the single fencing wait that a version 1 record may have. It has no nonce, so no confirmation can end it."""
-    if raw is None:
-        return ()
-    epoch, node, wait_s = _list(raw)
-    return (Debt(_integer(epoch), _text(node), _seconds(wait_s)),)
 
 
 def _text(value: object) -> str:

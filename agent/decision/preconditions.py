@@ -76,4 +76,4 @@ class PreconditionReport:
     tested_wall_s: float | None = field(default=None, compare=False)
     """The time of its oldest result that could make a member unfit, or None if one is missing. It can wait for the next heartbeat."""
     tested_epoch: int | None = None
-    """The epoch whose primary was running at all those results, or 0 if some are older. None from an older agent."""
+    """The epoch whose primary was running at all those results, or 0 if some are older."""

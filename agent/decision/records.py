@@ -457,7 +457,7 @@ def _with_reservation(ctx: Context, epoch: int, promotions: tuple[Promotion, ...
     if position is None:
         return promotions
     states = () if promotions else (member.epoch_state for member in ctx.view.members.values())
-    remembered = (state.timeline for state in states if state is not None and state.epoch)  # by a witness, from a lease that was lost
+    remembered = (state.timeline for state in states if state.epoch)  # by a witness, from a lease that was lost
     timeline = max([position.timeline, ctx.view.service.archived_timeline, *remembered, *(p.timeline for p in promotions)]) + 1
     return _trimmed((*promotions, Promotion(epoch, ctx.view.node, timeline, position.timeline, RESERVED_LSN)))
 

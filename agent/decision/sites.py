@@ -118,7 +118,7 @@ def is_other_site_on_standby(view: View) -> bool:
     if observer_elapsed_s(site.coordination.connected_since, site.coordination.last_read_at) < group.terms.takeover_wait_s:
         return False
     members = [site.members.get(name) for name in group.members if name not in group.voters]
-    knows_no_later_epoch = all(m is not None and m.epoch_state is not None and m.epoch_state.epoch <= view.highest_epoch for m in members)
+    knows_no_later_epoch = all(m is not None and m.epoch_state.epoch <= view.highest_epoch for m in members)
     return knows_no_later_epoch and view.recovery is None and not is_superseded(view) and not _has_a_primary(site, group)
 
 

@@ -14,7 +14,7 @@ from agent.decision.command import Command, HookRole
 from agent.decision.findings import WRONG_ROUTE, Finding, Source, fault
 from agent.decision.group import FenceLayer, GroupSpec
 from agent.decision.lease import HeldLease, LeaseRecord, ObservedLease, Position, Receipt
-from agent.decision.operator.order import Divergence, NodeEpochState, OpenOrder, OrderKind
+from agent.decision.operator.order import NO_EPOCH_STATE, Divergence, NodeEpochState, OpenOrder, OrderKind
 from agent.decision.preconditions import PreconditionReport
 from agent.decision.promise import Promise
 from agent.decision.transaction import Entry
@@ -170,8 +170,6 @@ class Inventory:
     settings: tuple[tuple[str, str], ...] | None = None
     """Those settings, by name. In a heartbeat, None if there are too many, or if no member reports a different digest."""
     redis: RedisAccess | None = None
-    switchover_warning: str = ""
-    """From an agent up to 0.4.0, which restarts its primary in a switchover: why a long resynchronisation would follow, or empty."""
     lowered_settings: tuple[str, ...] = ()
     """Those of `pending_restart` that are lowered, and may not be lower on a standby than on its primary."""
     has_old_binary: bool = False
@@ -195,7 +193,7 @@ class Inventory:
     min_replicas: int = 0
     """How many replicas a Redis would need to accept writes as the primary."""
     files: tuple[NamedFile, ...] | None = None
-    """The files that are in use and could be read. None from an older agent, which looks for no time zones and dictionaries either."""
+    """The files that are in use and could be read. None if unknown."""
     disabled_commands: tuple[str, ...] | None = None
     """The commands that a Redis does not know by their usual names, or None if unknown."""
 
@@ -288,8 +286,6 @@ class ServiceView:
     """The problems that an operator should check, but that are no reason for a failover."""
     unknown_replicas: tuple[str, ...] = ()
     """The replication clients that are not members of the group, whatever names they use."""
-    replication_name: str = ""
-    """The name under which it replicates, and by which commits wait for it. If empty, it is the node's name."""
     error: str = ""
     """The server's own reason for not serving: why it exited, or that it is loading. Reported only; no rule reads it."""
     refusal_cause: str = ""
@@ -406,10 +402,7 @@ class CircuitState(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class EndpointView:
-    """A DNS record or proxy that routes clients to the leader. Only the node that maintains it checks it.
-
-    No field may be added, because agents of 0.4.0 would reject the heartbeat.
-    """
+    """A DNS record or proxy that routes clients to the leader. Only the node that maintains it checks it."""
 
     name: str
     epoch: int | None = None
@@ -533,7 +526,7 @@ class MemberView:
     sightings: tuple[PrimarySighting, ...] = ()
     """The former primaries that it has recently seen accept writes."""
     shared_settings: tuple[str, ...] = ()
-    """The summaries of its current and previous shared settings. Empty if its agent is too old to report them."""
+    """The summaries of its current and previous shared settings."""
     promised_epoch: int | None = None
     """The epoch to whose leader it has given a failsafe acknowledgement that is still in force."""
     leader_wrote_to: Position | None = None
@@ -548,8 +541,6 @@ class MemberView:
     """Why its running primary rejects writes, or empty if it accepts them."""
     unknown_replicas: tuple[str, ...] = ()
     """The replication clients of its service that are not members of the group."""
-    replication_name: str = ""
-    """The name under which its service replicates. If empty, as it always is from older agents, it is the node's name."""
     is_reloaded: bool = False
     """Whether its service started from its own append-only file."""
     is_position_uncertain: bool = False
@@ -562,6 +553,8 @@ class MemberView:
     archive_gap: str = ""
     has_duplicate_name: bool = False
     """Whether two agents use its name, so that it is unknown which service this heartbeat describes."""
+    is_too_old: bool = False
+    """Whether its agent is older than 0.6.0. That is its `problem`, which like any other counts only while the node is reachable."""
     last_error: str = ""
     """Why it does not work, from group/last_error.py. Reported only; no rule reads it."""
     lease_expiry: str = ""
@@ -573,7 +566,7 @@ class MemberView:
     """These three are as in ServiceView."""
     is_shutting_down: bool = False
     max_lag_bytes: int | None = None
-    epoch_state: NodeEpochState | None = None
+    epoch_state: NodeEpochState = NO_EPOCH_STATE
     consent: str = ""
     """The recovery order for which this node stays read-only and without a lease, as long as it is open."""
     diverged: Divergence | None = None
@@ -583,23 +576,18 @@ class MemberView:
     version: str = ""
     """The version of its agent. No rule reads it."""
     preconditions: PreconditionReport | None = None
-    """None if its agent is too old to test them, or is still starting."""
+    """None while its agent is starting."""
     addresses: tuple[str, ...] = ()
     """What the name at which it is probed resolves to there (daemon/lost_names.py). No rule reads it."""
-    reads_recent_history: bool = False
-    """Whether its agent understands a `history` that is only the recent part (replication/recent_history.py)."""
     is_stopping: bool = False
-    """As in ServiceView. It is not a state of its own, because older agents could not read that."""
     is_copying: bool = False
-    """As in ServiceView. Agents up to 0.4.0 report it as `receiving`."""
+    """These two are as in ServiceView."""
     successor: str = ""
     """The member for which this leader is stopping its primary (election/handover.py)."""
     downtime_s: float | None = None
     """For how long it has seen that clients are not served: zero if they are, and None if unknown. Reported only; no rule reads it."""
     leader_required: Position | None = None
     """The required position that came with `leader_wrote_to`."""
-    reads_required: bool = False
-    """Whether its agent obeys the required position (replication/required.py)."""
     is_overloaded: bool = False
     """As in ServiceView."""
     outage_start_wall_s: float | None = None

@@ -34,20 +34,8 @@ class SupportsHealthChecks(Protocol):
 
 
 @runtime_checkable
-class SupportsReplicaNames(Protocol):
-    """Optional: a service that must distinguish the replication connections of members from those of other clients."""
-
-    def set_replica_names(self, replica_names: Mapping[str, str], record: LeaseRecord | None) -> None:
-        """Record the replication name of each other member. An empty name means an older agent, whose standby uses its node name.
-
-        `record` is the lease record, or None until it has been read. A start needs it to know the group's timelines and its leader.
-        """
-        ...
-
-
-@runtime_checkable
-class HoldsReplies(Protocol):
-    """Optional: a service that needs preparation before it can wait for a standby."""
+class ReadsGroup(Protocol):
+    """Optional: a service that needs the group's timelines and leader for a start, or its settings to prepare for a standby."""
 
     def set_group(self, group: GroupSpec, record: LeaseRecord | None) -> None:
         """Record the group's current settings, and its lease record if that has been read."""

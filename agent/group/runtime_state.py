@@ -377,7 +377,6 @@ class GroupRuntimeState:
             is_append_only=last.is_append_only,
             is_cache=last.is_cache,
             can_hold_replies=last.can_hold_replies,
-            replication_name=last.replication_name,
         )
 
     def note_suspended(self, now: Instant) -> None:
@@ -533,7 +532,7 @@ class GroupRuntimeState:
         others = (self.reading or EMPTY_READING).members
         readers = [others.get(name) for name in self.group.members if name != self.node]
         present = (reader for reader in readers if reader is not None and is_fresh(reader, self.group.renew_s, now))
-        history = recent_history(member.history, readers, self.published_branches, timelines_to_compare(present, self.trusted_record))
+        history = recent_history(member.history, self.published_branches, timelines_to_compare(present, self.trusted_record))
         member = member if history is member.history else replace(member, history=history)
         armed_fences = tuple(sorted(layer.value for layer in self.fences.available))
         return Heartbeat(self.beat, member, armed_fences, self.host, self.credential())
@@ -583,8 +582,6 @@ class GroupRuntimeState:
             downtime_s=self.downtime_s(now),
             outage_start_wall_s=self.outage_start_wall_s(),
             last_error=last_error(self.failure, service, next(iter(self.coordinator_errors.values()), "")),
-            reads_recent_history=True,
-            reads_required=True,
             reads_complete_servers=True,
             is_position_uncertain=service.is_reloaded and not service.is_position_final,
         )
@@ -688,13 +685,6 @@ class GroupRuntimeState:
     def trusted_record(self) -> LeaseRecord | None:
         """The lease record as last read, or None if there is none or the coordinator was restored to an earlier state."""
         return None if self.reading is None or self.went_back else self.reading.lease.record
-
-    @property
-    def replication_names(self) -> Mapping[str, str]:
-        """The replication name of each other node that has polled its service. It is "" if that agent is too old to report it."""
-        members = {} if self.reading is None else self.reading.members
-        polled = (member for name, member in members.items() if name != self.node and member.state is not ServiceState.UNKNOWN)
-        return {member.name: member.replication_name for member in polled}
 
     def live_standbys(self, now: Instant) -> frozenset[str]:
         """Return the standbys that may lead and have a fresh heartbeat."""

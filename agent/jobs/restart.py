@@ -94,7 +94,7 @@ class RestartSteps[P: SharedParameters, R: RestartResults](JobKind[P, R]):
         await self._wait(context, lambda group: not group.restart_wanted)
 
     async def _logins(self) -> LoginResults:
-        """Have the other nodes log in to this member. The result is empty for Redis, and among agents of release 0.3.0."""
+        """Have the other nodes log in to this member. The result is empty for Redis."""
         service: object = self.host.loops[self.subject].context.service
         return await service.ask_other_nodes() if isinstance(service, SupportsSettings) and service.ask_other_nodes is not None else {}
 

@@ -41,7 +41,7 @@ class NodeOverview:
     omitted: int = 0
     """The number of checks that did not fit into the coordinator's value; the healthy ones are omitted first."""
     is_current: bool = False
-    """False if the node does not report, runs an older version, or has not yet answered the first request."""
+    """False if the node does not report or has not yet answered the first request."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -134,7 +134,7 @@ def parse_logs(snapshot: Snapshot) -> dict[str, VersionedLog]:
 
 
 def share_operation(channel: str, node: str, notices: Mapping[str, Notice]) -> Operation:
-    """Build the operation that shares a node's leader changes. They have their own key, because 0.4.0 reads no log with a new field."""
+    """Build the operation that shares a node's leader changes."""
     return Operation(Verb.SET, f"{KEY_PREFIX}{channel}/{node}", value=encode(SharedEvents(notices)))
 
 

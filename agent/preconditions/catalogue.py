@@ -18,6 +18,8 @@ from agent.reporting.status import StatusDocument
 from agent.toolkit.clock import Clock
 
 OPTIONAL_SUBJECTS = frozenset({"postgres", "redis", "service", "sentinel", "consul", "etcd", "vip"})
+REMOVED_NAMES = frozenset({"quick_resynchronisation", "single_container"})
+"""Preconditions of 0.6.0, which files and scripts may still accept."""
 
 
 def all_preconditions(subjects: Collection[str] = OPTIONAL_SUBJECTS) -> tuple[Precondition, ...]:

@@ -126,7 +126,6 @@ def _harm_of_setting(pair: Pair, name: str, wanted: str, value: str) -> str:
 
 
 def _has_room(pair: Pair, name: str) -> bool:
-    """An agent of 0.4.0 does not report the usage."""
     return dict(pair.primary.usage).get(name, 0) <= MAX_USED_SHARE * _limit(dict(pair.standby.settings or ()).get(name, ""))
 
 

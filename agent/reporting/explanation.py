@@ -47,7 +47,7 @@ class Explanation:
     writes_refused: str = ""
     """Why the running primary rejects or blocks writes; empty if it does not."""
     reasons: tuple[ReasonStatus, ...] = ()
-    """The blocking and delaying reasons with their stable names. Empty if an older agent answered."""
+    """The blocking and delaying reasons with their stable names."""
     findings: tuple[Finding, ...] = ()
     """The preconditions that have not passed."""
     lease_expiries: tuple[tuple[str, str], ...] = ()

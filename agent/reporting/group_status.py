@@ -151,7 +151,7 @@ def leadership(view: View, now: Instant) -> tuple[str | None, int | None]:
     if record is None or view.coordination.went_back:
         for name, member in view.members.items():
             is_primary = member.state is ServiceState.PRIMARY and is_fresh(member, view.group.renew_s, now)
-            if is_primary and member.epoch_state is not None and member.epoch_state.leads:
+            if is_primary and member.epoch_state.leads:
                 return name, member.epoch_state.epoch
     if record is None:
         return None, None

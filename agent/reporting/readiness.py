@@ -64,7 +64,7 @@ def readiness_of(group: GroupStatus, view: View, wall_s: float) -> ReadinessStat
 
 
 def _is_complete(report: PreconditionReport, epoch: int | None) -> bool:
-    return report.tested_wall_s is not None and report.tested_epoch in (None, epoch) and len(report.findings) < MAX_PUBLISHED
+    return report.tested_wall_s is not None and report.tested_epoch == epoch and len(report.findings) < MAX_PUBLISHED
 
 
 def _counts_against(finding: Finding, candidate: str) -> bool:

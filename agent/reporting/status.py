@@ -10,15 +10,13 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import cache
-from typing import Annotated
 
-from pydantic import BeforeValidator, TypeAdapter, ValidationError
+from pydantic import TypeAdapter, ValidationError
 
 from agent.decision.findings import SENTINEL_LOSS, Finding
 from agent.decision.group import FenceLayer
 from agent.decision.operator.order import DataLoss, Divergence
 from agent.decision.view import EndpointView, RebuildProgress, ServiceState, VipState
-from agent.reporting import older_agents
 from agent.reporting.backup_status import BackupStatus
 from agent.reporting.job_status import JobsStatus
 from agent.reporting.traffic_status import TrafficStatus
@@ -171,7 +169,7 @@ class HaStatus:
     differences: tuple[str, ...] = ()
     """The settings that should be equal in the two clusters, but differ."""
     available_nodes: tuple[int | None, ...] = ()
-    """The available nodes of the primary cluster, then of the secondary. Empty if an older agent answered."""
+    """The available nodes of the primary cluster, then of the secondary."""
 
     @property
     def summary(self) -> dict[str, object]:
@@ -204,7 +202,7 @@ class OtherNode:
     healthy_checks: int = 0
     checks: tuple[OtherCheck, ...] = ()
     page: str = ""
-    """The URL of its web UI, which has the logs of its checks. Empty in a container without `web_url`, or if an older agent answered."""
+    """The URL of its web UI, which has the logs of its checks. Empty in a container without `web_url`."""
     configured_checks: int = 0
     """The number of checks that it should run, according to this node's configuration."""
     silent_s: float | None = None
@@ -233,13 +231,13 @@ class CheckStatus:
     latency_s: float | None
     last_run_wall_s: float | None
     every_s: float | None = None
-    """The interval between runs. None if an older agent answered."""
+    """The interval between runs."""
     cloudspace: CloudspaceStatus | None = None
     """None unless the check monitors a Kubernetes cluster and has a result."""
     part: str = ""
     """The component of /health that the check belongs to."""
     severity: str = ""
-    """The configured severity. Empty if an older agent answered."""
+    """The configured severity."""
     causes: tuple[str, ...] = ()
     """Why it is not healthy, as stable identifiers."""
     measurements: tuple[Sample, ...] = ()
@@ -446,7 +444,7 @@ class OrderStatus:
 
     @property
     def is_cancelled(self) -> bool:
-        return bool(self.cancelled_by) or older_agents.was_cancelled(self.sentence)
+        return bool(self.cancelled_by)
 
 
 @dataclass(frozen=True, slots=True)
@@ -533,7 +531,7 @@ class GroupStatus:
     sync_set: tuple[str, ...] | None
     failover_possible: bool
     blocking: tuple[str, ...]
-    members: tuple[Annotated[MemberStatus, BeforeValidator(older_agents.with_reachability)], ...]
+    members: tuple[MemberStatus, ...]
     votes: tuple[VoteStatus, ...]
     votes_needed: int | None
     fences: FenceStatus
@@ -550,13 +548,13 @@ class GroupStatus:
     sentinels: tuple[SentinelStatus, ...] = ()
     """The Sentinels of a Sentinel group. In such a group, `lease_remaining_s` is how long client routing may keep pointing here."""
     writes: WritesStatus | None = None
-    """The write availability. None if an older agent answered."""
+    """The write availability. Like `verdict`, it is None only while the status is being built."""
     changed_wall_s: float | None = None
     """The time of the last leader change, or None if it is unknown."""
     heirs: tuple[str, ...] = ()
     """The failover candidates, in the order in which they would be promoted if the leader failed now."""
     verdict: Verdict | None = None
-    """The summary with which `quorate status` and the web UI begin. None if an older agent answered."""
+    """The summary with which `quorate status` and the web UI begin."""
     warnings: tuple[str, ...] = ()
     """What a failover or switchover would lose or delay, and settings that differ or need a restart. They do not affect the verdict."""
     orders: tuple[OrderStatus, ...] = ()
@@ -570,11 +568,11 @@ class GroupStatus:
     sites: tuple[SiteStatus, ...] = ()
     """The active site comes first. Empty unless the group has `sites`."""
     switchover_loses_writes: bool | None = None
-    """Set only for a Sentinel group; a warning gives the cause. None if an older agent answered."""
+    """Set only for a Sentinel group; a warning gives the cause."""
     is_strict: bool = False
     """`durability` is sync and `sync_timeout` is never, so no commit completes without a standby."""
     reasons: tuple[ReasonStatus, ...] = ()
-    """Everything that blocks or delays a failover. Empty if an older agent answered."""
+    """Everything that blocks or delays a failover."""
     findings: tuple[Finding, ...] = ()
     """Everything that is or may be wrong, the most urgent first. Advice and the reports of unreachable nodes are left out."""
     problems: tuple[str, ...] = ()
@@ -582,7 +580,7 @@ class GroupStatus:
     client_reaches_primary: bool | None = None
     """Whether the group's `client` has reached this primary through its route. None if that is not required."""
     readiness: ReadinessStatus | None = None
-    """None for a Sentinel group, or if an older agent answered."""
+    """None for a Sentinel group."""
     in_container: bool = False
     """Whether the advice is worded for containers, because this node's agent runs in one."""
 

@@ -136,7 +136,7 @@ def _reason_data_exists(entries: Mapping[str, Entry], group: str, members: Colle
     for name in members:
         entry = entries.get(member_key(group, name))
         heartbeat = None if entry is None else decode_heartbeat(name, entry.value)
-        if heartbeat is None or heartbeat.member.epoch_state is None:
+        if heartbeat is None:
             raise CoordinationError(f"the agent on {name} has not reported yet whether it has data")
         if not heartbeat.member.epoch_state.is_empty:
             return f"{name} has data, according to the last report of its agent"

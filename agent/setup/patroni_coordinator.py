@@ -47,11 +47,11 @@ def _read_consul(settings: Settings, reading: ImportResult, group: str) -> None:
         reading.put((*path, "token_file"), reading.store_secret("consul.token", token))
     if url.startswith("https:"):
         cert = settings.text("consul.cert")
-        reading.put((*path, "ca_file"), settings.text("consul.cacert"))
+        reading.put((*path, "ca"), settings.text("consul.cacert"))
         reading.put((*path, "cert"), cert)
         reading.put((*path, "key"), settings.text("consul.key") or cert)  # the certificate's file may contain the key
         if settings.flag("consul.verify") is False:
-            reading.remark("consul.verify", "quorate always verifies Consul's certificate; set coordination.consul.ca_file")
+            reading.remark("consul.verify", "quorate always verifies Consul's certificate; set coordination.consul.ca")
     if settings.flag("consul.register_service"):
         reading.put(("groups", group, "follows_leader"), [{"consul_service": {"name": group}}])
         reading.remark("consul.register_service", f"only the primary is registered as service {group} in the Consul catalogue")

@@ -17,7 +17,7 @@ import os
 import socket
 import stat
 
-from agent.watchdog.deadline import Deadline, Moment, Target, TargetKind
+from agent.watchdog.deadline import Deadline, Moment, Target
 from agent.watchdog.host import boot_id
 from agent.watchdog.protocol import (
     DEVICE_FILE,
@@ -126,7 +126,7 @@ class StateDirectory:
 
     def save_groups(self, groups: dict[str, Target]) -> None:
         """Replace the groups file durably. If this raises OSError, the old file remains."""
-        self._write(GROUPS_FILE, {"groups": [_entry_of(name, target) for name, target in groups.items()]}, durably=True)
+        self._write(GROUPS_FILE, {"groups": [{"group": name, **target._asdict()} for name, target in groups.items()]}, durably=True)
 
     def read_pauses(self) -> tuple[dict[str, Deadline], list[str]]:
         """Return the pauses of this boot by group, and a message for each invalid entry. Pauses from another boot are ignored."""
@@ -214,11 +214,6 @@ class StateDirectory:
         """Release the lock and close the directory."""
         os.close(self._lock_fd)
         os.close(self._fd)
-
-
-def _entry_of(name: str, target: Target) -> dict[str, object]:
-    """Return a group's entry for the file. The default `kind` is omitted, so that an older watchdog can still read a Postgres entry."""
-    return {key: value for key, value in {"group": name, **target._asdict()}.items() if (key, value) != ("kind", TargetKind.POSTGRES)}
 
 
 def _group_of(entry: object) -> tuple[str, Target]:

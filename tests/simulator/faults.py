@@ -180,7 +180,7 @@ def freeze_agent_and_watchdog(world: World, host: Host, fault: FaultEvent) -> No
 
 
 def deny_suspension(world: World, host: Host, fault: FaultEvent) -> None:
-    """Restart the watchdog as one that can only kill, like that of an earlier release."""
+    """Restart the watchdog as one that can only kill, like one without CAP_SYS_PTRACE."""
     host.watchdog.can_suspend = False
     kill_watchdog(world, host, fault)
 

@@ -45,7 +45,7 @@ class HostWatchdog:
         self.is_alive = True
         self.is_frozen = False
         self.can_suspend = True
-        """False for a watchdog of an earlier release, or without the privilege."""
+        """False for a watchdog without the privilege."""
         self.generation = 0
         """A counter that increases with each restart."""
         self._is_fencing = False

@@ -5,10 +5,9 @@ import json
 import re
 import tarfile
 import urllib.request
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import asynccontextmanager, closing
-from dataclasses import dataclass
-from functools import partial
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -26,16 +25,20 @@ from agent.configuration.loader import parse
 from agent.coordination import orders, remediation_runs
 from agent.coordination.coordinator import Coordinator
 from agent.coordination.health_report import NodeHealthReport, merge_reports
-from agent.coordination.heartbeat import decode_heartbeat, encode_heartbeat
+from agent.coordination.heartbeat import Heartbeat, decode_heartbeat, encode_heartbeat
 from agent.coordination.history import HistoryEntry, read_history, recorded_outages
 from agent.coordination.intents import StoredIntent
 from agent.coordination.proxy_pauses import ProxyPause, ProxyPauses
-from agent.coordination.reading import GroupReading, ObservedTimes, read_group
+from agent.coordination.reading import TOO_OLD, GroupReading, ObservedTimes, read_group
 from agent.coordination.silences import StoredSilences, parse_silences
 from agent.coordination.traffic import ProxyReport, SplitStore
 from agent.coordination.values import VoteValue
-from agent.decision.lease_record import Receipt, decode_record, encode_record
+from agent.decision.context import Context
+from agent.decision.lease_record import LeaseRecord, Receipt, decode_record, encode_record
+from agent.decision.memory import Memory
 from agent.decision.operator.order import Order
+from agent.decision.operator.order_checks import common_refusal
+from agent.engines.rules import ENGINES
 from agent.group.disk.journal import Journal, JournalLine
 from agent.group.disk.state_directory import GroupState, StateDirectory, Writer
 from agent.jobs.backups.redis_sharing import RepositoryObservation
@@ -48,7 +51,7 @@ from agent.node.wiring import open_coordinator
 from agent.notifications.dedup import NotificationLog, SharedEvents, parse_logs
 from agent.notifications.outbox import QueueFile
 from agent.policies.traffic import SplitState, TrafficRecord
-from agent.setup.compose.stack import read_adoption
+from agent.setup.compose.stack import read_adoption, write_adoption
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.codec import dumps, loads
 from agent.traffic.split import StateFile
@@ -56,6 +59,7 @@ from agent.watchdog.state_directory import StateDirectory as WatchdogDirectory
 from tests.lab.servers.consul.consul import ConsulCluster, loopback_cluster
 from tests.plugins.left_out import require_part
 from tests.polling import WAIT_LIMIT_S
+from tests.scenarios.building import scene
 from tests.servers.etcd import EtcdCluster, etcd_cluster
 from tests.stored.save import RELEASES, ROOT, compose_environment
 
@@ -113,19 +117,15 @@ def test_every_release_in_the_changelog_has_a_fixture() -> None:
 # ------------------------------------------------------------------ nothing is dropped
 
 
-def rewritten(kind: type, value: bytes) -> bytes:
-    return dumps(loads(kind, value))
+def rewritten(kind: type, name: str, value: bytes) -> bytes:
+    if kind is Heartbeat:  # so a heartbeat also keeps every field that the last release reads
+        return encode_heartbeat(decode_heartbeat(name.rpartition("/")[2], value))
+    return encode_record(decode_record(value)) if kind is LeaseRecord else dumps(loads(kind, value))
 
 
-def rewritten_heartbeat(value: bytes) -> bytes:
-    heartbeat = decode_heartbeat("node", value)
-    assert heartbeat is not None
-    return encode_heartbeat(heartbeat)
-
-
-FORMATS: Mapping[str, type | Callable[[bytes], bytes]] = {
-    r"\w+/lease": lambda value: encode_record(decode_record(value)),
-    r"(main|cache)/members/\w+": rewritten_heartbeat,
+FORMATS: Mapping[str, type] = {
+    r"\w+/lease": LeaseRecord,
+    r"(main|cache)/members/\w+": Heartbeat,
     r"\w+/votes/\w+": VoteValue,
     r"\w+/receipts/\w+": Receipt,
     r"\w+/intents/\w+": StoredIntent,
@@ -150,7 +150,7 @@ FORMATS: Mapping[str, type | Callable[[bytes], bytes]] = {
     r".+/traffic/\w+\.json": SplitState,
     r".+/journal\.jsonl": JournalLine,
 }
-"""The reader of each key and file."""
+"""The type of each key and file."""
 PREFIXES = ("_history/", "_checks/", "_remediation/", "_notify/", "_jobs/", "_backups/", "_traffic/", "_silences", "_pauses/")
 WITHOUT_TYPE = r"_identity|_remediation/turn|\w+/owner|_history/.+-(before|served)"
 """Plain names, and the parts of history entries."""
@@ -160,7 +160,7 @@ def lost(stored: Any, kept: Any, path: str) -> Iterator[str]:
     """Yield the path of each stored value that is missing or different. An empty one may be omitted."""
     if isinstance(stored, dict) and isinstance(kept, dict):
         for key, value in stored.items():
-            if value or key in kept:
+            if value or (key in kept and value != ""):
                 yield from lost(value, kept.get(key), f"{path}.{key}")
     elif isinstance(stored, list) and isinstance(kept, list) and len(stored) == len(kept):
         for number, pair in enumerate(zip(stored, kept, strict=True)):
@@ -170,9 +170,8 @@ def lost(stored: Any, kept: Any, path: str) -> Iterator[str]:
 
 
 def assert_whole(name: str, value: bytes) -> None:
-    (reader,) = (reader for pattern, reader in FORMATS.items() if re.fullmatch(pattern, name))
-    rewrite = partial(rewritten, reader) if isinstance(reader, type) else reader
-    assert not [*lost(json.loads(value), json.loads(rewrite(value)), name)]
+    (kind,) = (kind for pattern, kind in FORMATS.items() if re.fullmatch(pattern, name))
+    assert not [*lost(json.loads(value), json.loads(rewritten(kind, name, value)), name)]
 
 
 async def read_whole_group(coordinator: Coordinator, group: str) -> GroupReading:
@@ -222,6 +221,20 @@ async def test_lease_heartbeats_and_votes(release: Release, local: Coordinator) 
         findings = [finding for member in reading.members.values() for finding in member.preconditions.findings]
         assert ("same_settings", "failed") in {(finding.name, finding.state) for finding in findings}, "their archive_command differs"
     assert (reading.intents, reading.orders) == ((), ()), "all have finished"
+
+
+@every_release
+async def test_agent_before_0_6_0_is_refused_only_while_it_runs(release: Release, local: Coordinator) -> None:
+    snapshot = await local.read("main/", WAIT_LIMIT_S)
+    today = scene({})
+
+    def refusal(times: ObservedTimes) -> str:
+        members = {**today.view.members, "pg3": read_group("main", snapshot, times, today.now)[0].members["pg3"]}
+        found = common_refusal(Context(replace(today.view, members=members), Memory(), ENGINES["postgres"], today.now), "pg2")
+        return "" if found is None else found.cause
+
+    assert refusal(ObservedTimes()) == "", "it has stopped, and left its heartbeat"
+    assert refusal(ObservedTimes(last_read_at=today.now)) == ("" if release.is_at_least("0.6.0") else f"pg3: {TOO_OLD}")
 
 
 @every_release
@@ -394,10 +407,13 @@ def test_snapshots_of_redis(release: Release) -> None:
 
 
 def data_volumes(override: Path) -> dict[tuple[str, str], str]:
-    """Return where the members and the coordinator's servers keep their data."""
+    """Return where the members and the coordinator's servers keep their data. A sidecar counts as its member."""
     services = yaml.load(override.read_text(), yaml.BaseLoader)["services"]  # noqa: S506 - it makes only strings
+    services.pop("db-prepare", None)  # it only prepared the members' volumes
     mounts = ((name, *str(volume).split(":")[:2]) for name, service in services.items() for volume in service.get("volumes", ()))
-    volumes = {(name, source): target for name, source, target in mounts if re.search(r"-(data|state|consul\d)$", source)}
+    volumes = {
+        (name.removesuffix("-quorate"), source): target for name, source, target in mounts if re.search(r"-(data|state|consul\d)$", source)
+    }
     return volumes | {(name, "PGDATA"): services[name]["environment"]["PGDATA"] for name in ("db-1", "db-2")}
 
 
@@ -414,7 +430,7 @@ def test_description_of_a_compose_group(release: Release) -> None:
 
 @pytest.mark.slow
 @pytest.mark.extended
-@since("0.6.0")
+@since("0.3.0")
 def test_init_keeps_the_volumes_of_a_compose_group(release: Release, monkeypatch: pytest.MonkeyPatch) -> None:
     for name, value in compose_environment(release.path).items():
         monkeypatch.setenv(name, value)
@@ -422,5 +438,8 @@ def test_init_keeps_the_volumes_of_a_compose_group(release: Release, monkeypatch
     override = Path("compose.override.yaml")
     stored = data_volumes(override)
     override.unlink()
+    file = Path("quorate/quorate.yaml")
+    write_adoption(file, replace(read_adoption(file), has_sidecars=False))  # as a conversion does, once it has inspected the servers
     assert run(["init", "--from", "compose.yaml"]) == 0
-    assert data_volumes(override) == stored
+    assert data_volumes(override).items() >= stored.items()
+    assert yaml.safe_load(file.read_text())["groups"]["db"]["postgres"]["bin_dir"] == "/opt/quorate/member"

@@ -6,28 +6,25 @@ import asyncio
 import os
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
 from agent.cli.api_client import ApiClient
-from agent.cli.defaults import DEFAULT_FILE, TOKEN_VARIABLE
+from agent.cli.defaults import DEFAULT_FILE
 from agent.cli.errors import NoAgentReachable, Refused
 from agent.cli.options import ClientOptions, Output, client_command, echo, echo_json, require_known
 from agent.configuration.model import Configuration
 from agent.decision.findings import Finding, FindingState, Source
 from agent.decision.severity import Severity
-from agent.preconditions.catalogue import applicable, by_result_name
+from agent.preconditions.catalogue import REMOVED_NAMES, applicable, by_result_name
 from agent.preconditions.definition import Precondition
-from agent.preconditions.definitions.advice import agents_respond
-from agent.preconditions.definitions.postgres_container import single_container
 from agent.preconditions.testing import run_once
 from agent.reporting.findings import merged
 from agent.reporting.status import EXIT_CODES, Level, StatusDocument, from_json
-from agent.setup.compose.group import Adoption
-from agent.setup.compose.override import MOUNT_POINT, SIDECAR
+from agent.setup.compose.override import SIDECAR
 from agent.setup.compose.stack import read_adoption
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import ConfigurationError
@@ -74,7 +71,7 @@ def doctor(
     Example: quorate doctor --ignore async_durability
     """
     definitions = by_result_name()
-    ignored = set(ignore or ())
+    ignored = set(ignore or ()) - REMOVED_NAMES
     for topic in ignored:
         require_known("topic", topic, sorted({*definitions, *(entry.topic for entry in definitions.values() if entry.topic)}))
     results = _results(options, offline=offline)
@@ -92,49 +89,10 @@ def doctor(
 
 
 def _results(options: ClientOptions, *, offline: bool) -> tuple[Finding, ...]:
-    """Return all results. On a Docker host, an older stack's file and agents are examined only with --offline or a token."""
-    is_default = options.config == DEFAULT_FILE
-    has_own_file = is_default and os.path.lexists(DEFAULT_FILE)
-    stack_file = STACK_FILE if is_default else options.config
-    adoption = _adoption_on_docker_host(stack_file)
-    if adoption is None:
-        return _examined(options, offline=offline)
-    if not adoption.has_sidecars:
-        if is_default and not has_own_file:
-            raise ConfigurationError((f"this directory has a Compose stack. Run: {DOCTOR_IN_STACK}",))
-        return _examined(options, offline=offline)
-    advice = _conversion_advice(adoption)
-    if has_own_file:
-        return advice, *_examined(options, offline=offline)
-    if offline or options.token_file is not None or os.environ.get(TOKEN_VARIABLE):
-        return advice, *_examined(replace(options, config=stack_file), offline=offline)
-    sentence = f"the other checks run in the stack: {DOCTOR_IN_STACK}"
-    return advice, Finding(
-        agents_respond.name, "", FindingState.UNKNOWN, Severity.INFO, sentence=sentence, remedy=f"Run: {DOCTOR_IN_STACK}"
-    )
-
-
-def _adoption_on_docker_host(file: Path) -> Adoption | None:
-    """Return the failover group of the Compose stack that has this configuration file, or None in the stack's own containers."""
-    is_in_stack = runs_in_container(os.environ) or file.parent == Path(MOUNT_POINT)  # `exec` does not run the image's entry point
-    return None if is_in_stack or not os.access(file, os.F_OK) else read_adoption(file)
-
-
-def _conversion_advice(adoption: Adoption) -> Finding:
-    """Return the advice for a stack of 0.2.0 to 0.5.0, whose own agents are too old to give it."""
-    return Finding(
-        single_container.name,
-        "",
-        FindingState.FAILED,
-        single_container.severity,
-        adoption.group,
-        sentence="each member is two containers",
-        consequence=single_container.consequence,
-        remedy="Run `quorate init --from compose.yaml --apply` in the stack's directory (docs/compose.md#convert-an-older-group)",
-    )
-
-
-def _examined(options: ClientOptions, *, offline: bool) -> tuple[Finding, ...]:
+    """Return all results."""
+    is_in_stack_directory = options.config == DEFAULT_FILE and not os.path.lexists(DEFAULT_FILE) and not runs_in_container(os.environ)
+    if is_in_stack_directory and os.access(STACK_FILE, os.F_OK) and read_adoption(STACK_FILE) is not None:
+        raise ConfigurationError((f"this directory has a Compose stack. Run: {DOCTOR_IN_STACK}",))
     configuration = options.configuration()
     statuses = None if offline else _statuses(configuration, options.client(configuration))
     return *asyncio.run(_own_results(configuration, statuses)), *_reported_results(statuses or {})

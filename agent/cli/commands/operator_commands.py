@@ -202,7 +202,7 @@ def restart(
         raise UsageError("--dry-run requires --all or --pending")
     configuration = options.configuration()
     client = client_for(options, configuration, group)
-    shared = {"discard_runtime_changes": True} if discards else {}  # an older agent rejects the parameter
+    shared = {"discard_runtime_changes": True} if discards else {}
     if restarts_all or pending:
         command = JobCommand(client, group, "rolling-restart", {"pending": pending, **shared}, options.output)
         _restart_in_turn(command, configuration.groups[group].lease.renew, reason, dry_run=dry_run, yes=yes, detach=detach)

@@ -144,9 +144,7 @@ def _readiness(group: GroupStatus) -> Iterator[Text]:
 def _verdict(group: GroupStatus, pause: str) -> Iterator[RenderableType]:
     """Yield the headline that an operator who was just paged must see first, and what to do."""
     verdict = group.verdict
-    if verdict is None:  # the status comes from an older agent
-        yield Text(f"{group.name}: {group.sentence} (state: {group.situation})", "bold")
-        return
+    assert verdict is not None
     yield Text(verdict.sentence, LEVEL_COLOURS[verdict.level])
     why_lines = verdict.why_lines or (verdict.why,)
     yield from (Text(f"  {line}") for line in (*why_lines, pause) if line)

@@ -105,7 +105,7 @@ def _rank_members(group: GroupSpec, record: LeaseRecord, members: Mapping[str, M
             objections[name] = (
                 _data_loss_objection(members[name], record)
                 or _lag_objection(lsn, best_position.lsn, group, record)
-                or age_objection(members[name], lsn, required_lsn, record)
+                or age_objection(lsn, required_lsn, record)
             )
         for find_doubt in (held_replies.doubt_about, doubt_about):
             if not objections[name] and (doubt := find_doubt(members[name], group, record, members, engine, now)):
@@ -204,7 +204,7 @@ def forecast_ranking(
             lsn = max(_position(members[name]).lsn, flushed_lsns.get(name, 0))
             reportable_lsn = earlier_lsn if members[name].receiving and earlier_lsn is not None else max(leader_lsn, required_lsn)
             too_far_behind = _lag_objection(lsn, min(leader_lsn, reportable_lsn), group, record)
-            objections[name] = too_far_behind or age_objection(members[name], lsn, min(required_lsn, reportable_lsn), record)
+            objections[name] = too_far_behind or age_objection(lsn, min(required_lsn, reportable_lsn), record)
     unfit = unfit_members(members, group.renew_s, now)
     eligible = {name: members[name] for name in group.members if not objections[name]}
     preferred = _preferred_while_streaming(eligible)
@@ -386,11 +386,8 @@ def shared_settings_mismatch(record: LeaseRecord, member: MemberView) -> str:
     """
     if not record.shared or record.shared in member.shared_settings:
         return ""
-    if not member.shared_settings:
-        return "the agent is too old to report its group settings. Upgrade it"
-    return (
-        f"engine, durability or voters differ ({member.shared_settings[0]}; leader has {record.shared}). Copy the leader's file and reload"
-    )
+    own = next(iter(member.shared_settings), "unknown")
+    return f"engine, durability or voters differ ({own}; leader has {record.shared}). Copy the leader's file and reload"
 
 
 def _satisfies_durability(name: str, record: LeaseRecord) -> bool:
@@ -429,12 +426,9 @@ def _lag_objection(lsn: int, best_lsn: int, group: GroupSpec, record: LeaseRecor
     return Objection(ObjectionKind.LAG, f"replication lag of {size_text(lag_bytes)} exceeds max_lag of {size_text(group.max_lag_bytes)}")
 
 
-def age_objection(member: MemberView, lsn: int, required_lsn: int, record: LeaseRecord) -> Objection | None:
+def age_objection(lsn: int, required_lsn: int, record: LeaseRecord) -> Objection | None:
     """Return an objection if a member at `lsn` is behind the required position. One on an ancestor timeline is compared in the same way."""
-    if lsn >= required_lsn:
-        return None
-    warning = "" if member.reads_required else ", but its older agent may still promote it. Upgrade that agent"
-    return Objection(ObjectionKind.LAG, f"{required.objection_text(record)}{warning}")
+    return None if lsn >= required_lsn else Objection(ObjectionKind.LAG, required.objection_text(record))
 
 
 def required_position(

@@ -76,7 +76,7 @@ def planned_change(view: View) -> str:
 
 
 def awaits_tests(view: View, requested_at: Instant | None, now: Instant) -> bool:
-    """Return whether a reachable node has yet to repeat its tests for the planned change. An older agent runs none."""
+    """Return whether a reachable node has yet to repeat its tests for the planned change."""
     return requested_at is not None and observer_elapsed_s(requested_at, now) < TEST_WAIT_S and bool(late_testers(view, now))
 
 

@@ -128,7 +128,7 @@ class OpenOrder:
 
 @dataclass(frozen=True, slots=True)
 class NodeEpochState:
-    """What a node knows of its group, whichever coordinator it came from. A heartbeat without it is from an agent that predates orders."""
+    """What a node knows of its group, whichever coordinator it came from."""
 
     epoch: int
     timeline: int
@@ -143,6 +143,10 @@ class NodeEpochState:
     """Whether it holds the lease of `epoch`, and that lease is not paused."""
     went_back: bool = False
     is_empty: bool = False
+
+
+NO_EPOCH_STATE = NodeEpochState(0, 0, ())
+"""That of a stored heartbeat which has none."""
 
 
 @dataclass(frozen=True, slots=True)

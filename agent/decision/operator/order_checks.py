@@ -25,7 +25,7 @@ def reachable_nodes(ctx: Context) -> dict[str, MemberView]:
 
 
 def epoch_states(ctx: Context) -> list[NodeEpochState]:
-    return [member.epoch_state for member in reachable_nodes(ctx).values() if member.epoch_state is not None]
+    return [member.epoch_state for member in reachable_nodes(ctx).values()]
 
 
 def known_nodes(ctx: Context) -> tuple[str, ...]:
@@ -42,7 +42,7 @@ def highest_epoch(ctx: Context) -> int:
 def highest_timeline(ctx: Context) -> int:
     """Return the highest timeline that was used or reserved, including those in the last heartbeats of nodes that are down."""
     recorded = () if ctx.record is None else ctx.record.promotions
-    reported = (member.epoch_state.timeline for member in ctx.view.members.values() if member.epoch_state is not None)
+    reported = (member.epoch_state.timeline for member in ctx.view.members.values())
     return max([0, *reported, *(promotion.timeline for promotion in recorded)])
 
 
@@ -70,12 +70,10 @@ def common_refusal(ctx: Context, node: str) -> Refusal | None:
         return Refusal(f"{ctx.view.node} cannot reach the coordinator", advice)
     if ctx.record is None and entry is not None and is_of_a_newer_version(entry.value):
         return Refusal("a newer version of quorate wrote the lease", f"Upgrade the agent on {ctx.view.node}")
-    if outdated := [other for other, member in nodes.items() if member.epoch_state is None]:
-        return Refusal(f"the agent on {', '.join(outdated)} is too old for this command", "Finish the upgrade first")
     if node not in nodes:
         return Refusal(f"the agent on {node} is unreachable", "Start it, or name another member")
-    if duplicates := [member for member in nodes.values() if member.has_duplicate_name]:
-        return Refusal(f"{duplicates[0].name}: {duplicates[0].problem}")
+    if untrusted := [member for member in nodes.values() if member.has_duplicate_name or member.is_too_old]:
+        return Refusal(f"{untrusted[0].name}: {untrusted[0].problem}")
     return Refusal(f"{node} is shutting down") if nodes[node].is_shutting_down else None
 
 
@@ -152,7 +150,7 @@ def recovery_refusal(ctx: Context, request: OrderRequest) -> Refusal | None:
         return Refusal(f"the agent on {', '.join(missing)} is unreachable", advice, suggested)
     if target.pending_restore:
         return Refusal(f"{request.node} cannot be promoted yet: {target.pending_restore}")
-    if target.epoch_state is not None and target.epoch_state.is_empty:
+    if target.epoch_state.is_empty:
         return Refusal(f"{request.node} has no data", "Name another member, or restore a backup there and add --restored")
     return _assume_down_refusal(ctx, request.assume_down)
 

@@ -145,11 +145,11 @@ def has_the_newest_data(ctx: Context, member: MemberView) -> bool:
 
 def was_last_primary(ctx: Context, member: MemberView) -> bool:
     epoch_state = member.epoch_state
-    return epoch_state is not None and epoch_state.was_primary and epoch_state.epoch == order_checks.highest_epoch(ctx)
+    return epoch_state.was_primary and epoch_state.epoch == order_checks.highest_epoch(ctx)
 
 
 def is_empty(member: MemberView) -> bool:
-    return member.epoch_state is not None and member.epoch_state.is_empty
+    return member.epoch_state.is_empty
 
 
 def _members_with_data(ctx: Context, target: MemberView) -> list[MemberView]:
@@ -167,7 +167,7 @@ def is_lossless(ctx: Context, target: MemberView) -> bool:
     if primary is None:
         are_comparable = all(member.state is ServiceState.STANDBY and not member.is_reloaded for member in members)
         return are_comparable and any(_has_the_last_writes(ctx, member) for member in members) and not _missing_bytes(ctx, target)
-    holds_lease = primary.epoch_state is not None and primary.epoch_state.leads
+    holds_lease = primary.epoch_state.leads
     are_compared = holds_lease or all(member.state in RUNNING_STATES for member in members)
     gets_every_write = target is primary or (target.receiving and target.upstream == primary.name)
     has_everything = all(is_on_same_timeline(member, primary) or not extra_bytes(member, primary) for member in members)
@@ -182,7 +182,7 @@ def _has_the_last_writes(ctx: Context, member: MemberView) -> bool:
     record = ctx.record
     if not ctx.engine.survives_a_crash:
         return False
-    if was_last_primary(ctx, member) and member.epoch_state is not None and member.epoch_state.wrote_to is not None:
+    if was_last_primary(ctx, member) and member.epoch_state.wrote_to is not None:
         return not bytes_behind_record(ctx, member)
     if record is None or not record.protects_commits or order_checks.is_untrusted(ctx):
         return False

@@ -121,9 +121,6 @@ def _follow_up_steps(ctx: Context, order: Order) -> Iterator[str]:
 
 
 def _promotion_warnings(ctx: Context, target: MemberView) -> Iterator[str]:
-    for name, member in sorted(ctx.view.members.items()):
-        if member.epoch_state is None and name in ctx.group.members:
-            yield f"{name} last ran an older agent, which cannot rejoin after this command. Upgrade it when its host is back."
     slots = {slot for member in ctx.view.members.values() if member.inventory is not None for slot in member.inventory.logical_slots}
     if slots:
         yield f"Resynchronise the consumers of the logical replication slots ({', '.join(sorted(slots))}), or they may skip changes."
@@ -160,13 +157,7 @@ def _plan_recovery(ctx: Context, request: OrderRequest, wall_s: float) -> OrderP
     epoch = order_checks.highest_epoch(ctx)
     epoch_state = target.epoch_state
     has_no_options = not request.assume_down and not request.restored
-    if (
-        has_no_options
-        and target.state is ServiceState.PRIMARY
-        and epoch_state is not None
-        and epoch_state.leads
-        and epoch_state.epoch == epoch
-    ):
+    if has_no_options and target.state is ServiceState.PRIMARY and epoch_state.leads and epoch_state.epoch == epoch:
         steps = ("Make every node accept this coordinator.", f"Write the lease of {target.name} again. It stays the primary throughout.")
         return OrderPlan(request, Order(request, epoch, nodes=nodes, keeps_primary=True), steps=steps)
     is_stuck = target.state is ServiceState.STARTING and ctx.engine.survives_a_crash and not has_the_newest_data(ctx, target)

@@ -8,20 +8,15 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from agent.decision.view import Branch, MemberView
+from agent.decision.view import Branch
 
 MAX_BRANCHES = 32
 OMITTED = Branch(0, 0)
 
 
-def recent_history(
-    history: tuple[Branch, ...], readers: Iterable[MemberView | None], max_branches: int, needed: Iterable[int]
-) -> tuple[Branch, ...]:
-    """Return what to publish for the other members, which is the whole history if one of them needs an older timeline.
-
-    An older agent would take a part for a conflicting history, and replace its data.
-    """
-    if len(history) <= max_branches + 1 or not all(reader is not None and reader.reads_recent_history for reader in readers):
+def recent_history(history: tuple[Branch, ...], max_branches: int, needed: Iterable[int]) -> tuple[Branch, ...]:
+    """Return what to publish for the other members, which is the whole history if one of them needs an older timeline."""
+    if len(history) <= max_branches + 1:
         return history
     recent = history[-max_branches:]
     return history if any(timeline <= recent[0].timeline for timeline in needed) else (OMITTED, *recent)

@@ -33,6 +33,7 @@ from actions.postgres.session import PostgresSession, as_action_error, query_onc
 from actions.postgres.sync_names import CommitWaits, SetSyncNames
 from agent.configuration.model import Configuration
 from agent.decision.command import RejoinMode
+from agent.decision.group import GroupSpec
 from agent.decision.lease import LeaseRecord, LeaseState, Position, Promotion
 from agent.decision.replication.durability import NO_STANDBY
 from agent.decision.view import Inventory, RebuildProgress, ServiceState, ServiceView, Storage
@@ -157,8 +158,7 @@ class PostgresAdapter:
     def crash_indicator_pid(self) -> int | None:
         return self._reader.crash_indicator_pid()
 
-    def set_replica_names(self, replica_names: Mapping[str, str], record: LeaseRecord | None = None) -> None:
-        self._reader.streams = replace(self._reader.streams, reported_names=replica_names)
+    def set_group(self, _group: GroupSpec, record: LeaseRecord | None) -> None:
         self._record = record
 
     def _group_history(self) -> GroupHistory:
@@ -167,7 +167,9 @@ class PostgresAdapter:
             return UNKNOWN_GROUP
         timelines = frozenset(promotion.timeline for promotion in record.promotions if not promotion.is_reserved)
         has_leader = record.state is LeaseState.HELD and record.holder in self._upstreams
-        return GroupHistory(timelines, safe_beyond(record, self._instance.node), self._upstream(record.holder) if has_leader else None)
+        return GroupHistory(
+            timelines, safe_beyond(record, self._instance.node), upstream_of(self._upstreams, record.holder) if has_leader else None
+        )
 
     # ------------------------------------------------------------------ actions
 
@@ -246,14 +248,14 @@ class PostgresAdapter:
 
     async def follow(self, leader: str, guard: Guard) -> None:
         try:
-            await Follow(self._instance, self._session, self._upstream(leader)).apply(guard)
+            await Follow(self._instance, self._session, upstream_of(self._upstreams, leader)).apply(guard)
         except ReinitRequired:
             if self._has_retried_archive or not await self._has_stale_restore_command():
                 raise
             self._has_retried_archive = True  # the group's timelines may be known by now, which saves a base backup
             await self.stop(guard)
             await self.start(guard)
-            await Follow(self._instance, self._session, self._upstream(leader)).apply(guard)
+            await Follow(self._instance, self._session, upstream_of(self._upstreams, leader)).apply(guard)
         self._has_retried_archive = False
         await self.prepare_promotion(None)
 
@@ -261,7 +263,7 @@ class PostgresAdapter:
         return await wait_for_stream_end(self._session)
 
     async def fetch_wal(self, source: str, lsn: int, guard: Guard) -> bool:
-        return await FetchWal(self._instance, self._session, self._upstream(source), lsn).apply(guard)
+        return await FetchWal(self._instance, self._session, upstream_of(self._upstreams, source), lsn).apply(guard)
 
     async def prepare_promotion(self, sync_names: tuple[str, ...] | None) -> None:
         """Without `sync_names`, set those with which an unplanned promotion never depends on the checkpointer (sync_names.py).
@@ -285,7 +287,7 @@ class PostgresAdapter:
 
     async def rejoin(self, leader: str, mode: RejoinMode, guard: Guard) -> None:
         await correct_modes(self._instance)
-        args = self._instance, self._session, self._upstream(leader)
+        args = self._instance, self._session, upstream_of(self._upstreams, leader)
         if self._clone is not None and mode is RejoinMode.COPY and not await in_thread(is_initialised, self._instance.data_dir):
             self._rejoining = self._clone(*args[1:])
         else:
@@ -296,9 +298,6 @@ class PostgresAdapter:
             self._rejoining = None
             self._settings.note_replaced_files()
         await self.prepare_promotion(None)
-
-    def _upstream(self, leader: str) -> Upstream:
-        return replace(upstream_of(self._upstreams, leader), supports_stream_names=self._reader.streams.uses_stream_name(leader))
 
     def _replica_names_of(self, members: tuple[str, ...]) -> tuple[str, ...]:
         return tuple(self._reader.streams.name_of(member) for member in members)

@@ -1,13 +1,13 @@
 """Map replication connections to members by their application name. Only a member's acknowledgement counts.
 
 A member's name is stored in no file of its data directory (actions/postgres/instance.py), so a copy of that data is never mistaken for the
-member, whoever starts it. Older agents use the node name, and store it in the data directory's settings.
+member, whoever starts it.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 from actions.postgres.instance import APPLICATION, slot_name, stream_name
@@ -21,27 +21,13 @@ UNKNOWN = "?"
 
 @dataclass(frozen=True, slots=True)
 class Streams:
-    """The replication names of the members.
-
-    `reported_names` has the name that each agent reports, which is empty for an older agent. Without a report, this version's name is
-    assumed.
-    """
+    """The replication names of the members."""
 
     members: tuple[str, ...]
-    reported_names: Mapping[str, str]
 
     def name_of(self, member: str) -> str:
-        """Return the member's name in synchronous_standby_names.
-
-        The reported names and the sync set come from the coordinator, so neither is copied into the setting unchecked.
-        """
-        if not re.fullmatch(NAME_PATTERN, member):
-            return stream_name(NO_STANDBY)
-        return stream_name(member) if self.uses_stream_name(member) else member
-
-    def uses_stream_name(self, member: str) -> bool:
-        """Return whether the member's agent uses a dedicated replication name. Older agents use the node name."""
-        return self.reported_names.get(member) != ""
+        """Return the member's name in synchronous_standby_names. The sync set comes from the coordinator, so it is not used unchecked."""
+        return stream_name(member if re.fullmatch(NAME_PATTERN, member) else NO_STANDBY)
 
     def member_of(self, name: str) -> str:
         """Return the member with this application name, or else the name prefixed with UNKNOWN. Postgres ignores case in these names."""

@@ -39,8 +39,8 @@ _FILE_NAME = re.compile(r"(\d{8})-[a-z0-9_-]+\.json")
 class DecisionRecord:
     """One decision: its input (`view`, `memory`, `now`) and its output. `wall_s` is Unix time, for display only.
 
-    `rules` names all rules that matched, and `rule` the one whose description is reported. Older records have neither `situation` nor
-    `rules`. Rules are stored by name, because a record outlives the rule.
+    `rules` names all rules that matched, and `rule` the one whose description is reported.
+    Rules are stored by name, because a record outlives the rule.
     """
 
     wall_s: float
@@ -68,7 +68,7 @@ def load_record(path: Path) -> DecisionRecord:
             content = file.read(MAX_BYTES + 1)
         if len(content) > MAX_BYTES:
             raise CodecError(f"the file is larger than {size_text(MAX_BYTES)}")
-        return loads_strictly(DecisionRecord, content, retired_keys=("warning", "data_format"))  # written up to 0.4.0 and 0.6.0
+        return loads_strictly(DecisionRecord, content)
     except OSError as error:
         raise UsageError(f"{path}: {error.strerror or error}") from error
     except CodecError as error:

@@ -6,8 +6,8 @@ sequence) has its own file, written without fsync, so a power failure can lose o
 A missing or corrupt file yields a state marked `lost`, never a crash or a guess. A vote then counts as outstanding until a withdrawal has
 committed, and the caller clears the mark. Each state records the boot, machine and incarnation that wrote it.
 
-Version 0.1 regards a state with an unknown field as corrupt. To allow a downgrade, newer fields are written only once they are in use.
-Those that always are, `joined_epoch`, `seen_timeline` and a lease record's `acknowledged`, have their own files.
+An agent regards a state with an unknown field as corrupt. To allow a downgrade, fields that the last release lacks are left out, or have
+their own files. So do `joined_epoch`, `seen_timeline` and a lease record's `acknowledged`.
 """
 
 from __future__ import annotations
@@ -37,11 +37,8 @@ MAX_PROMOTIONS = 1000
 SAVE_TIMEOUT_S = 5.0
 HIGH_WATER_TIMEOUT_S = 0.2
 """The timeout for saving only the high-water mark. Each renewal waits for it before arming the watchdog, and a disk may hang."""
-NEWER_FIELDS = (
-    *("joined_epoch", "recovered_epoch", "site", "move_epoch", "seen_timeline"),
-    *("acknowledged", "overrides", "has_unprotected_commits", "lost_bytes", "required", "lossless_since", "complete_servers"),
-)
-"""The fields of a state and of its lease records that version 0.1 does not know."""
+NEWER_FIELDS = ("lossless_since", "complete_servers")
+"""The fields of a lease record that version 0.6.0 does not know."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -315,15 +312,10 @@ def _write_number(file: Path, number: int) -> None:
 
 
 def _encode(state: GroupState) -> bytes:
-    """Encode the state file, omitting the fields that have their own files and the newer fields that are not in use."""
+    """Encode the state file, without the fields that have their own files or that no restart needs."""
     records = tuple(
-        replace(record, acknowledged=None, has_unprotected_commits=False, lost_bytes=None, required=None, lossless_since=None)
-        for record in state.kept_records
+        replace(record, acknowledged=None, has_unprotected_commits=False, lost_bytes=None, required=None) for record in state.kept_records
     )
-    records = tuple(replace(record, complete_servers=None) for record in records)
     fields: Any = to_json(replace(state, joined_epoch=0, seen_timeline=0, kept_records=records))
-    for json_object in (fields, *fields["kept_records"]):
-        for name in NEWER_FIELDS:
-            if not json_object.get(name):
-                json_object.pop(name, None)
+    fields["kept_records"] = [{key: item for key, item in record.items() if key not in NEWER_FIELDS} for record in fields["kept_records"]]
     return json.dumps(fields, separators=(",", ":")).encode()

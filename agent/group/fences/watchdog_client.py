@@ -44,7 +44,6 @@ STALL_THRESHOLD_S = 0.1
 POLL_INTERVAL_S = 0.01
 MAX_LOG_BYTES = 256 * 1024
 NO_DEVICE = protocol.UseDevice("", 0)
-TOO_OLD_TO_SUSPEND = "the watchdog is of an earlier release; restart it"
 INHERITED_VARIABLES = ("PATH", "LD_LIBRARY_PATH", "LANG")
 """The only environment variables that a spawned watchdog inherits. It gets no secrets and no notification socket."""
 
@@ -270,7 +269,7 @@ class WatchdogClient:
         try:
             await self._request(protocol.AllowSuspension(group, epoch, limit_s, spared), protocol.Done, timeout_s)
         except Rejected as error:
-            reason = TOO_OLD_TO_SUSPEND if error.refusal.reason == "malformed" else error.refusal.sentence
+            reason = error.refusal.sentence
             if reason != self._suspensions.get(group):
                 log.warning("watchdog.cannot_suspend", group=group, reason=reason)
             self._suspensions[group] = reason
@@ -300,7 +299,7 @@ class WatchdogClient:
         await self._request(protocol.Release(group), protocol.Done, TIMEOUT_S)
 
     async def unregister(self, group: str) -> None:
-        """Stop guarding a service that is paused or has no deadline. A watchdog of release 0.3.0 refuses the request."""
+        """Stop guarding a service that is paused or has no deadline."""
         await self._request(protocol.Unregister(group), protocol.Done, TIMEOUT_S)
 
     async def close(self) -> None:

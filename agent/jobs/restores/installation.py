@@ -48,7 +48,7 @@ class InstallationParameters(Section):
 
     assume_down: Annotated[tuple[Name, ...], Field(max_length=64)] = ()
     stage_only: Annotated[bool, Field(exclude=True)] = False
-    """Used only for planning. It is not stored with the job, because older agents would then refuse their steps."""
+    """Used only for planning, so it is not stored with the job."""
 
 
 class RestoreParameters(InstallationParameters):

@@ -161,7 +161,7 @@ class PostgresRestore(GroupRestore[Parameters, Results]):
             context.event(f"the role {role} got its present password in the restored copy")
 
     def _highest_timeline(self) -> int:
-        timelines = (member.epoch_state.timeline for member in self.view.members.values() if member.epoch_state is not None)
+        timelines = (member.epoch_state.timeline for member in self.view.members.values())
         return max([0, *timelines, *(promotion.timeline for promotion in self.record.promotions)])
 
     async def _refresh_stage(self, context: Context) -> None:

@@ -46,7 +46,7 @@ class Results:
     directory: str | None
     database: str
     sql: str | None
-    """`directory`, `database` and `sql` are for the report and for older agents. A step reads them from its own node's configuration."""
+    """`directory`, `database` and `sql` are for the report. A step reads them from its own node's configuration."""
     after_repo: int = 0
     """A scheduled drill tests the repository after the one that was tested last."""
     repo: int | None = None

@@ -31,7 +31,7 @@ class Results:
     rpo_objective_s: float
     node: str
     directory: str | None
-    """For the report and for older agents. The step reads it from its own node's configuration."""
+    """For the report. The step reads it from its own node's configuration."""
     repo: int
     backup: str = ""
     size_bytes: int | None = None

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Mapping
 
 from actions.base import ActionError
 from agent.configuration.sections.traffic import PrometheusCounts
@@ -47,14 +47,6 @@ def unconfirmed(split: TrafficSplit, record: TrafficRecord, without: Collection[
         elif report.problem or report.wanted != record.weights:
             reasons[node] = report.problem or "its proxy has other weights"
     return reasons
-
-
-def _unobserved(reports: Mapping[str, ProxyReport]) -> Iterator[str]:
-    for node, report in reports.items():
-        if report.unobserved is not None:
-            yield from report.unobserved
-        elif report.counts:
-            yield f"4xx responses, gRPC statuses and the proxy's own errors on {node}, whose agent needs an upgrade"
 
 
 class StepObserver:
@@ -107,7 +99,7 @@ class StepObserver:
             silence=Silence() if counts is None or counts_problem else self._silence.observe(self._activity(counts, reports, held_s)),
             blind_s=observer_elapsed_s(self._last_observed, now),
             open_requests=self._total({node: report.open_requests.get(rules.old) for node, report in reports.items()}),
-            unobserved=tuple(_unobserved(reports)),
+            unobserved=tuple(text for report in reports.values() for text in report.unobserved or ()),
         )
 
     def _total(self, by_node: Mapping[str, int | None]) -> int | None:

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Collection, Mapping
 
 from agent.coordination.coordinator import Coordinator
 from agent.coordination.deletion import delete_keys
-from agent.coordination.health_report import NodeHealthReport, UptimeQuery
+from agent.coordination.health_report import UptimeQuery
 from agent.coordination.health_report_exchange import HealthReportExchange
 from agent.decision.transaction import Operation, Verb
 from agent.monitoring.availability.calculation import NodePart, shortened
@@ -50,7 +50,7 @@ class UptimeExchange:
     async def ask(self, query: UptimeQuery, nodes: Collection[str]) -> dict[str, NodePart]:
         """Return a part for each of these nodes. That of a node which does not answer has only the problem."""
         current = self._reports.current_reports()
-        able = [node for node in nodes if node in current and current[node].uptime_answers is not None]
+        able = [node for node in nodes if node in current]
         problem = "its agent did not answer in time"
         values: Mapping[str, bytes] = {}
         try:
@@ -58,7 +58,7 @@ class UptimeExchange:
         except CoordinationError as error:
             problem = f"its part cannot be read: {error}"
         parts = await in_thread(lambda: {node: unpack(NodePart, value) for node, value in values.items()})
-        problems = {node: problem if node in able else _why_unable(current.get(node)) for node in nodes}
+        problems = {node: problem if node in able else "its agent does not report" for node in nodes}
         return {
             node: part if (part := parts.get(node)) and part.identity == query.identity else NodePart("", problem=problems[node])
             for node in nodes
@@ -113,7 +113,3 @@ class UptimeExchange:
             finally:
                 self.answered[node] = query.identity
                 self._reports.publish_soon()
-
-
-def _why_unable(report: NodeHealthReport | None) -> str:
-    return "its agent does not report" if report is None else "its agent is too old to record availability"

@@ -106,7 +106,7 @@ def require_same_version() -> None:
     if os.environ.pop(_VERSION_VARIABLE, "") != agent.__version__:
         reason = f"has version {agent.__version__}, which was installed after the agent was started (restart the agent)"
         sys.stdout.write(json.dumps(Failure(reason)))
-        sys.exit(f"the check worker {reason}")  # an agent of release 0.3.0 logs this, and reads no report
+        sys.exit(f"the check worker {reason}")
 
 
 def fork_worker(agent_pid: int, descriptor: int) -> Activity:

@@ -248,7 +248,7 @@ def health(context: Context) -> Iterator[Observation]:
 
 @_in_status(consequence="", remedy="See docs/preconditions.md#warnings")
 def status_warning(context: Context) -> Iterator[Observation]:
-    """`quorate status` shows no other warning, such as one from an agent of 0.3.0."""
+    """`quorate status` shows no other warning."""
     for document in _documents(context):
         for problem in document.state_problems:
             sentence = f"node {document.node}: {problem}"

@@ -103,13 +103,6 @@ def pending_restart(context: Context) -> Iterator[Observation]:
         yield failed(reason, sentence, remedy=f"Run `quorate restart {context.group_name} --pending`")
 
 
-@_comparison(lambda context: _compared(context)[0], "redis", consequence="", remedy="")
-def quick_resynchronisation(context: Context) -> Iterator[Observation]:
-    """A primary whose agent is 0.4.0 or older would need no long resynchronisation after a switchover."""
-    if warning := _compared(context)[1].switchover_warning:
-        yield failed("", warning)
-
-
 # ------------------------------------------------------------------ the comparison of the members
 
 

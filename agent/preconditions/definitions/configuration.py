@@ -16,7 +16,7 @@ from agent.configuration.postgres_settings import durability_risk, lacks_address
 from agent.configuration.references.gate_references import needs_in
 from agent.decision.group import Durability, FenceLayer
 from agent.decision.severity import Severity
-from agent.preconditions.catalogue import by_result_name
+from agent.preconditions.catalogue import REMOVED_NAMES, by_result_name
 from agent.preconditions.definition import Context, Observation, Scope, failed, precondition
 from agent.toolkit.text import clean
 from agent.toolkit.units import format_duration
@@ -35,7 +35,7 @@ def accepted_names(context: Context) -> Iterator[Observation]:
         if entry.name not in names:  # this may import the client library of another engine
             names = by_result_name()
         for key, value, known in (
-            ("name", entry.name, names),
+            ("name", None if entry.name in REMOVED_NAMES else entry.name, names),
             ("node", entry.node, configuration.nodes),
             ("group", entry.group, configuration.groups),
         ):

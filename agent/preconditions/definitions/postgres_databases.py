@@ -18,7 +18,7 @@ from agent.decision.findings import LOGGED_TABLES, MAX_PUBLISHED, Finding
 from agent.decision.preconditions import COLLATIONS
 from agent.decision.severity import Severity
 from agent.decision.view import View
-from agent.engines.postgres.databases import DICTIONARY_FILE, TIME_ZONE, Databases
+from agent.engines.postgres.databases import TIME_ZONE, Databases
 from agent.preconditions.definition import Context, Observation, ResultName, Scope, failed, precondition, unknown, untestable
 from agent.preconditions.local_postgres import local_postgres
 from agent.toolkit.instant import Instant, observer_elapsed_s
@@ -99,7 +99,7 @@ async def postgres_databases(context: Context) -> AsyncIterator[Observation]:
     if (view := context.view) is not None:
         faults = [
             *_within_limit(_unusable(databases, context.node), "more"),
-            *_within_limit(_missing_data(databases, context.node), MORE_DATA),  # apart, so that an older agent has the same other subjects
+            *_within_limit(_missing_data(databases, context.node), MORE_DATA),  # apart, so that neither kind hides the other
             *_mismatches(databases, context.node),
         ]
         for observation in assess(faults, view, context.clock.now(), is_current=is_current):
@@ -218,12 +218,6 @@ def _may_lead(view: View, member: str) -> bool:
     return is_leader or not exclusion_by_settings(member, view.group, record, view.members.get(member))
 
 
-def _looks_for(view: View, member: str, subject: str) -> bool:
-    """An older agent reports no missing time zone or dictionary file, whatever its host has."""
-    inventory = view.members[member].inventory
-    return not subject.startswith((TIME_ZONE, DICTIONARY_FILE, MORE_DATA)) or (inventory is not None and inventory.files is not None)
-
-
 def assess(faults: Iterable[Observation], view: View, now: Instant, *, is_current: bool) -> Iterator[Observation]:
     """Give each fault its severity. It is critical once another member has been seen without it, and until all have been seen with it."""
     leader = "" if view.lease.record is None else view.lease.record.holder
@@ -232,7 +226,7 @@ def assess(faults: Iterable[Observation], view: View, now: Instant, *, is_curren
     critical = {(finding.name, finding.subject) for finding in _findings(view, view.node) if finding.degrades}
     own = {(fault.name, fault.subject): fault for fault in faults}
     for key, fault in own.items():
-        is_absent_elsewhere = any(key not in theirs and _looks_for(view, name, fault.subject) for name, theirs in others.items())
+        is_absent_elsewhere = any(key not in theirs for theirs in others.values())
         is_critical = (is_absent_elsewhere or not are_all_examined) if key in critical else (is_absent_elsewhere and is_current)
         if not is_critical or not _may_lead(view, view.node):
             yield replace(fault, severity=Severity.WARNING, member="")

@@ -70,9 +70,8 @@ def stop_group(project: Project, adoption: Adoption, report: Callable[[str], Non
     """Stop all but the first member, which is then the primary, so that the original volume has all data. Raises QuorateError."""
     options = project.files.combined_options
     first, second = adoption.members
-    second_services = (adoption.retired_services[1], second)  # with its sidecar, in an older group
     if not _second_has_data(project, adoption):  # the group may be unable to start, and nothing can be lost
-        _stop(project, second_services)
+        _stop(project, (second,))
         return
     agent = Container(options, SIDECAR, adoption.superuser)
     status = json.loads(agent.run("quorate", "status", adoption.group, "--output", "json"))
@@ -83,7 +82,7 @@ def stop_group(project: Project, adoption: Adoption, report: Callable[[str], Non
     if not status["paused"]:
         agent.run("quorate", "pause", adoption.group, "--yes", "--reason", "the group is being removed")
     report(f"stopping {adoption.service} and {second}")
-    _stop(project, (adoption.service, *second_services))
+    _stop(project, (adoption.service, second))
     if Container(options, first, adoption.superuser, adoption.port).sql("SELECT pg_is_in_recovery()") != "f":
         restart = f"{project.files.command_text} up -d"
         raise AdoptionRefused(f"{first} is not the primary. Run `{restart}` and `quorate resume {adoption.group}`, then try again")
@@ -91,7 +90,7 @@ def stop_group(project: Project, adoption: Adoption, report: Callable[[str], Non
 
 def release_data(project: Project, adoption: Adoption) -> None:
     """Remove what is left of the group, and put the first member's data where the image expects it."""
-    for services in (adoption.retired_services, adoption.members, (SIDECAR, *adoption.servers)):
+    for services in (adoption.members, (SIDECAR, *adoption.servers)):
         _remove(project, services)
     _run_on_data(project, adoption, "release")
 

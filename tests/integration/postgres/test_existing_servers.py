@@ -85,11 +85,11 @@ async def test_quorates_settings_override_the_existing_configuration(pair: Pair)
 async def test_standby_restarts_with_limits_at_least_as_high_as_its_primary(pair: Pair) -> None:
     a = pair.a
     b = pair.b
+    await b.do(Follow(b.instance, b.session, a.upstream))
     set_in_file(a.server, max_connections="77", max_worker_processes="33")
     a.server.stop()
     a.server.start()
     service = PostgresAdapter(b.instance, {"a": a.upstream}, 2.0)
-    service.set_replica_names({"a": ""})
 
     async def must_restart() -> str:
         observation = await service.read(5.0)

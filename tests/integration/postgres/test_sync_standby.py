@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+from actions.postgres.instance import stream_name
 from actions.postgres.replication import Follow
 from agent.decision.replication.durability import with_signs_of_life
 from agent.decision.view import Replica, ServiceState, ServiceView
@@ -44,14 +45,15 @@ async def streaming_group(version: str, sender_timeout_s: float | None) -> Async
     async with AsyncExitStack() as stack:
         primary = stack.enter_context(new_server(version, settings=DEFAULT_TIMEOUT))
         primary.start()
-        standbys = [stack.enter_context(standby_of(primary, node, settings=DEFAULT_TIMEOUT)) for node in ("b", "c")]
+        settings = {node: DEFAULT_TIMEOUT | {"cluster_name": stream_name(node)} for node in ("b", "c")}
+        standbys = [stack.enter_context(standby_of(primary, node, settings=own)) for node, own in settings.items()]
         primary.wait_streaming(2)
         primary.psql("CREATE TABLE t (i int)")
         servers = zip((primary, *standbys), ("a", "b", "c"), strict=True)
         a, b, c = [await stack.enter_async_context(member(server, node)) for server, node in servers]
         b = b.with_settings(sender_timeout_s=sender_timeout_s)
-        # No agent started it, so it streams under its plain node name.
-        await b.do(Follow(b.instance, b.session, replace(a.upstream, supports_stream_names=False)))
+        for standby in (b, c):
+            await standby.do(Follow(standby.instance, standby.session, a.upstream))
         try:
             yield Group(a, b, c)
         finally:
@@ -63,7 +65,7 @@ def receiver_of(server: PostgresServer) -> int:
 
 
 def sender_count(primary: PostgresServer, node: str) -> int:
-    return primary.psql("SELECT application_name FROM pg_stat_replication").splitlines().count(node)
+    return primary.psql("SELECT application_name FROM pg_stat_replication").splitlines().count(stream_name(node))
 
 
 @pytest.mark.extended
@@ -88,7 +90,6 @@ class PrimaryObserver:
     def __init__(self, group: Group) -> None:
         self._primary = group.a
         self._service = PostgresAdapter(group.a.instance, {"b": group.b.upstream, "c": group.c.upstream}, 0.3)
-        self._service.set_replica_names({"b": "", "c": ""})
         self._clock = SystemClock()
         self._previous = ServiceView(ServiceState.UNKNOWN)
 

@@ -4,8 +4,7 @@ A mutant names the invariant that must be violated without its rule, and the run
 the rule rarely matters. The unmodified agent passes the same runs (tests/simulation). A surviving mutant means that the simulator lacks a
 fault or an invariant.
 
-The mutants run with voters that vote early, as those of version 0.2.0 do during an upgrade. No safety rule may rely on late votes, which
-would hide the absence of several.
+The mutants run with voters that vote early. No safety rule may rely on late votes, which would hide the absence of several.
 """
 
 from collections.abc import Iterable

@@ -18,7 +18,7 @@ def without_acknowledged_position(patch: Patch) -> Patch:
     """Return `patch` combined with a patch that stops the leader from recording the acknowledged position.
 
     The acknowledged position would otherwise prevent the violation that the mutant's schedule expects. The rule that `patch` removes is
-    still needed: it alone protects writes after that position, and older agents record no position.
+    still needed: it alone protects writes after that position.
     """
     return patch_all(
         patch,

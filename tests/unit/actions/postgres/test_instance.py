@@ -1,5 +1,3 @@
-from dataclasses import replace
-
 import pytest
 from psycopg.conninfo import conninfo_to_dict
 
@@ -27,12 +25,7 @@ def test_primary_conninfo_names_the_passfile_and_no_password() -> None:
 
 def test_streaming_name_is_not_stored_in_primary_conninfo() -> None:
     """A copy of the standby's data would stream under that name and acknowledge commits. That once lost a third of the writes in `sync`."""
-    local = instance()
-    legacy_upstream = replace(UPSTREAM, supports_stream_names=False)
-    assert "application_name" not in conninfo_to_dict(local.primary_conninfo(UPSTREAM))
-    assert conninfo_to_dict(local.primary_conninfo(legacy_upstream))["application_name"] == "n1", (
-        "an older agent identifies the standby only by this name"
-    )
+    assert "application_name" not in conninfo_to_dict(instance().primary_conninfo(UPSTREAM))
 
 
 def test_stream_names_are_unique_and_at_most_63_characters() -> None:

@@ -1,15 +1,11 @@
 import json
-from dataclasses import fields
 
 import pytest
 
-from actions.postgres.archive_history import Backup
-from actions.postgres.restore_choice import Source
-from agent.coordination.heartbeat import _StoredVip, decode_heartbeat
+from agent.coordination.heartbeat import decode_heartbeat
 from agent.coordination.values import ConsentValue, VoteValue, decode, encode
 from agent.decision.lease import Position
-from agent.decision.view import Branch, EndpointView, PrimarySighting
-from agent.jobs.record import Runner
+from agent.decision.view import Branch, EndpointView
 from tests.unit.agent.node_harness import stored_heartbeat
 
 VALUES = (
@@ -63,21 +59,3 @@ def test_unknown_key_in_a_nested_value_leaves_a_heartbeat_readable() -> None:
     newer = json.loads(stored)
     newer["signposts"][0]["target"] = "pg2"
     assert decode_heartbeat("pg1", json.dumps(newer).encode()) == decode_heartbeat("pg1", stored) is not None
-
-
-@pytest.mark.parametrize(
-    ("kind", "keys"),
-    [
-        (Position, "timeline lsn"),
-        (Branch, "timeline switch_lsn"),
-        (EndpointView, "name epoch here circuit sentence"),
-        (PrimarySighting, "node epoch age_s"),
-        (_StoredVip, "name present rival sentence"),
-        (Runner, "node incarnation"),
-        (Source, "repository backup timeline segment_bytes last_segment highest_timeline"),
-        (Backup, "label type started_wall_s ended_wall_s start_segment start_lsn stop_lsn size_bytes has_damaged_pages"),
-    ],
-)
-def test_type_that_agents_of_0_4_0_read_strictly_keeps_its_keys(kind: type, keys: str) -> None:
-    """Such an agent would discard the whole heartbeat, order or job. Put a new key in the enclosing type instead."""
-    assert [field.name for field in fields(kind)] == keys.split()

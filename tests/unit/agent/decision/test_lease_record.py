@@ -1,16 +1,11 @@
-"""Tests of the lease record's format versions, and of fencing confirmations.
-
-An older format is read with defaults, and a newer one is unreadable.
-"""
+"""Tests of the lease record's format versions, and of fencing confirmations."""
 
 import json
 from dataclasses import replace
-from typing import Any
 
 import pytest
 
 from agent.decision.lease import (
-    RECORD_VERSION,
     Debt,
     LeaseRecord,
     LeaseState,
@@ -29,28 +24,7 @@ DEBT = Debt(6, "b", 5.6, "boot1-life1", "n39")
 RECEIPT = Receipt(6, "boot1-life2", ("n39",))
 
 
-def version_1_record(**changes: Any) -> bytes:
-    """Return an encoded record in format version 1."""
-    raw = json.loads(encode_record(RECORD))
-    for newer_field in ("debts", "forced_epochs", "shared"):
-        del raw[newer_field]
-    return json.dumps({**raw, "protocol": 1, "debt": None} | changes).encode()
-
-
-def test_version_1_record_is_read_and_written_in_the_current_format() -> None:
-    decoded = decode_record(version_1_record())
-    assert decoded == RECORD
-    assert json.loads(encode_record(decoded))["protocol"] == RECORD_VERSION == 2
-
-
-def test_version_1_fencing_wait_cannot_be_ended_by_a_confirmation() -> None:
-    decoded = decode_record(version_1_record(debt=[6, "b", 5.6]))
-    assert decoded.debts == (Debt(6, "b", 5.6),)
-    assert not decoded.is_cleanly_released
-    assert not RECEIPT.ends_wait(decoded.debts[0])
-
-
-@pytest.mark.parametrize("protocol", [0, 4, 99, True, "2", None, 2.0])
+@pytest.mark.parametrize("protocol", [0, 1, 4, 99, True, "2", None, 2.0])
 def test_unknown_format_version_is_unreadable_even_if_released(protocol: object) -> None:
     """A newer agent may have written it. It counts as a change, and never as a free lease."""
     raw = json.loads(encode_record(replace(RECORD, state=LeaseState.VACATED))) | {"protocol": protocol}
@@ -95,7 +69,7 @@ def test_longest_wait_includes_the_prior_wait() -> None:
     assert replace(RECORD, prior_wait_s=9.0).longest_wait_s == 9.0
 
 
-def test_only_a_record_with_overrides_is_unreadable_to_older_agents() -> None:
+def test_only_a_record_with_overrides_has_format_3() -> None:
     record = replace(RECORD, overrides=(Override(3, "a", 4, Position(2, 900), is_recovery=True, copy_all=True, assumed_down=("d",)),))
     assert decode_record(encode_record(record)) == record
     assert [json.loads(encode_record(variant))["protocol"] for variant in (RECORD, record)] == [2, 3]

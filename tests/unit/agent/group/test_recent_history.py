@@ -9,7 +9,7 @@ from agent.decision.replication.divergence import EMPTY_POSITION, fork_point
 from agent.decision.view import Branch, MemberView, ServiceState, ServiceView
 from agent.engines.postgres.rules import PostgresEngine
 from tests.unit.agent.group.test_runtime_state import NOW, apply, snapshot, state_with
-from tests.unit.agent.node_harness import SPEC, first_record, stored_heartbeat
+from tests.unit.agent.node_harness import SPEC, first_record
 
 OTHERS = [name for name in SPEC.members if name != "pg1"]
 
@@ -26,7 +26,7 @@ def with_other_fork(service: ServiceView) -> ServiceView:
 
 
 def published(timeline: int, **others: bytes) -> tuple[MemberView, int]:
-    """Return the heartbeat of a primary, and its size. Unless given, the other members have this version."""
+    """Return the heartbeat of a primary, and its size. `others` are heartbeats of other members."""
     current = encode_heartbeat(state_with().build_heartbeat(NOW))
     state = state_with(service=service_on(timeline, state=ServiceState.PRIMARY))
     apply(state, snapshot(1, None, **(dict.fromkeys(OTHERS, current) | others)))
@@ -36,12 +36,6 @@ def published(timeline: int, **others: bytes) -> tuple[MemberView, int]:
 
 def test_size_does_not_grow_with_the_timelines() -> None:
     assert published(9000)[1] == published(1200)[1]
-
-
-def test_older_agent_gets_the_whole_history() -> None:
-    """It would take a shorter one for a conflict, and replace its data."""
-    for heartbeat in (stored_heartbeat(1, "old", ServiceState.STANDBY), b""):
-        assert published(1200, **{OTHERS[0]: heartbeat})[0].history == service_on(1200).history
 
 
 def test_member_follows_only_if_it_is_known_not_to_have_diverged() -> None:

@@ -121,7 +121,7 @@ def test_request_is_slow_if_it_is_slow_for_the_old_side(old_s, new_s, min_slow_s
     assert (counts.slow_s, counts.new.slow) == (slow_s, slow)
 
 
-def test_slow_requests_stay_as_counted_if_an_older_agent_reports_no_latencies():
+def test_slow_requests_stay_as_counted_if_a_proxy_reports_no_latencies():
     counts = compare(taking(6.0) + Counts(5, slow=4), taking(0.4) + Counts(5), None)
     assert (counts.slow_s, counts.new.slow) == (None, 4)
 

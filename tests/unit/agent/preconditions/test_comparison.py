@@ -107,7 +107,7 @@ async def test_a_user_that_the_former_leader_lost_in_its_restart_is_still_missed
         "Redis",
         "Valkey",
         "modules",
-        "older agent",
+        "not reported",
     ],
 )
 async def test_the_direction_of_a_difference_determines_its_effect(tmp_path, a, b, c, expected) -> None:

@@ -25,9 +25,9 @@ def warnings(**standby: object) -> list[str]:
         {"inventory": None},
         {"inventory": Inventory(), "heartbeat_at": NOW.after(-60)},
     ],
-    ids=["the same", "an older agent", "unreachable"],
+    ids=["the same", "no inventory", "unreachable"],
 )
-def test_no_warning_if_the_standby_matches_has_an_older_agent_or_is_unreachable(standby: dict[str, object]) -> None:
+def test_no_warning_if_the_standby_matches_has_no_inventory_or_is_unreachable(standby: dict[str, object]) -> None:
     assert warnings(**standby) == []
 
 

@@ -6,7 +6,6 @@ import pytest
 
 from agent.decision.findings import Finding
 from agent.decision.preconditions import PreconditionReport
-from agent.decision.view import Inventory
 from agent.preconditions.definition import failed
 from agent.preconditions.definitions.postgres_databases import COLLATIONS, USABLE, assess
 from tests.unit.agent.reporting.samples import NOW, leading_view
@@ -28,7 +27,7 @@ CASES = {
     "the recorded version is not the leader's": ("pg2", "", CLEAN, report("2.41"), "unfit"),
     "the leader is still looking": ("pg2", "2.41", CLEAN, AT_WORK, "warning"),
     "the leader's server has crashed": ("pg2", "2.41", WAS_CRITICAL, AT_WORK, "unfit"),
-    "the leader's agent is of 0.4.0": ("pg2", "2.41", CLEAN, PreconditionReport(), "warning"),
+    "the leader has no results yet": ("pg2", "2.41", CLEAN, PreconditionReport(), "warning"),
     "the leader's agent runs no tests": ("pg2", "2.41", CLEAN, None, "warning"),
 }
 
@@ -40,11 +39,3 @@ def test_fault_is_critical_only_if_another_member_was_seen_without_it(node, vers
     faults = [failed(version, "").named(COLLATIONS)] if version else []
     (found,) = assess(faults, replace(view, node=node, members=members), NOW, is_current=True)
     assert (found.severity, found.member) == {"unfit": (None, None), "critical": (None, ""), "warning": ("warning", "")}[expected]
-
-
-@pytest.mark.parametrize(("files", "severity"), [((), None), (None, "warning")])
-def test_older_agent_does_not_show_that_its_member_has_a_time_zone(files, severity) -> None:
-    view = leading_view()
-    members = {name: replace(member, preconditions=CLEAN, inventory=Inventory(files=files)) for name, member in view.members.items()}
-    (found,) = assess([failed("time zone US/Eastern", "").named(USABLE)], replace(view, node="pg2", members=members), NOW, is_current=True)
-    assert found.severity == severity

@@ -120,7 +120,6 @@ def test_member_whose_shared_settings_differ_from_the_leaders_has_a_problem() ->
 
     assert problem_of("new", "ours") == "", "the member's previous settings also count"
     assert "reload" in problem_of("new", "older")
-    assert "Upgrade" in problem_of()
 
 
 def test_vip_is_healthy_when_present_only_on_the_leader() -> None:

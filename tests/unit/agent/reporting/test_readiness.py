@@ -18,7 +18,7 @@ REACHED = ClientReport(epoch=3, is_required=True)
 OUTDATED = replace(REACHED, epoch=2)
 REJECTED = replace(REACHED, problem="it fails")
 BROKEN = replace(REJECTED, is_route_broken=True)
-TESTED = PreconditionReport(tested_wall_s=WALL_S - 5)
+TESTED = PreconditionReport(tested_wall_s=WALL_S - 5, tested_epoch=3)
 
 
 def status_with(*reports: PreconditionReport | None, **standby: object) -> GroupStatus:
@@ -85,7 +85,6 @@ def test_accepted_route_is_not_awaited() -> None:
             (False, None, False),
         ),
         (None, TESTED, (False, None, False)),
-        (replace(TESTED, tested_epoch=3), TESTED, (True, WALL_S - 5, False)),
         (TESTED, replace(TESTED, tested_epoch=2), (False, None, False)),
         (PreconditionReport(), TESTED, (False, None, False)),
         *(

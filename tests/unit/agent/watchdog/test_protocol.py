@@ -148,7 +148,6 @@ def test_message_with_one_changed_field_is_either_rejected_or_valid(original: di
 
 
 def test_addresses_are_optional_and_validated() -> None:
-    """A request without addresses is encoded as in older versions, so older agents and watchdogs remain compatible."""
     plain = Register("g", "/data", 5, 0.5)
     assert "addresses" not in json.loads(encode(plain))
     assert decode_request(encode(plain)) == plain

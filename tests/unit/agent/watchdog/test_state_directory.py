@@ -236,9 +236,8 @@ def test_addresses_are_saved_and_default_to_none_in_an_older_file(tmp_path: Path
     state_dir.close()
 
 
-def test_target_kind_is_omitted_for_postgres_so_that_older_watchdogs_can_read_the_file(tmp_path: Path) -> None:
+def test_target_kind_is_kept(tmp_path: Path) -> None:
     state_dir = StateDirectory(str(tmp_path))
     groups = {"pg": Target("/data", 5, 0.5), "edge": Target("", 5, 0.5, ("192.0.2.100/24",), "addresses")}
     state_dir.save_groups(groups)
     assert state_dir.read_groups() == (groups, [])
-    assert (tmp_path / GROUPS_FILE).read_text().count('"kind"') == 1

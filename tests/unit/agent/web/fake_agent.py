@@ -189,9 +189,9 @@ class FakeAgent:
     async def withdraw_order(self, group: str, identity: str, who: str) -> Order | None:
         self.calls.append(f"{who} withdraws {identity}")
         if self.stored_order is not None and self.withdrawal_outcome is not None:
-            self.stored_order = replace(
-                self.stored_order, outcome=IntentOutcome(self.withdrawal_outcome[0]), sentence=self.withdrawal_outcome[1]
-            )
+            outcome, sentence = self.withdrawal_outcome
+            cancelled_by = who if outcome == "refused" else ""
+            self.stored_order = replace(self.stored_order, outcome=IntentOutcome(outcome), sentence=sentence, cancelled_by=cancelled_by)
         return await self.order(group, identity)
 
     async def receive(self, message: AlertMessage) -> MatchedAlerts:

@@ -86,56 +86,26 @@ def test_client_and_heartbeat_are_advised_without_failing_a_setup_that_an_earlie
     assert json.loads(quorate("doctor", "--config", file, "--offline", "--output", "json").out)["notes"] == []
 
 
-def compose_stack(directory: Path, **stored: object) -> Path:
-    """Write the configuration of a stack whose agents are unreachable, and failover.json as 0.2.0 wrote it."""
+def compose_stack(directory: Path) -> Path:
+    """Write the configuration of a stack whose agents are unreachable, and its failover.json."""
     (directory / "quorate").mkdir()
     adoption = {"service": "db", "superuser": "postgres", "port": 5432, "uid": 999, "gid": 999, "config_file": "", "network": "127.0.0"}
-    adoption |= {"mount_target": "/data", "original_data_dir": "/data", **stored}
+    adoption |= {"mount_target": "/data", "original_data_dir": "/data"}
     (directory / "quorate/failover.json").write_text(json.dumps(adoption))
     return write_config(directory / "quorate", 1, 2, 1)
 
 
-@pytest.mark.parametrize(("directory", "options"), [(".", ()), ("quorate", ()), (".", ("--config", "quorate/quorate.yaml"))])
-def test_on_the_docker_host_an_older_stack_is_advised_to_convert(
-    quorate: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, directory: str, options: tuple[str, ...]
-) -> None:
-    compose_stack(tmp_path).write_text("state_dir: ${SET_ONLY_IN_THE_CONTAINERS}")
-    monkeypatch.chdir(tmp_path / directory)
-    problem = "group db: each member is two containers, so a restart of Docker can leave the database down"
-    remedy = "Run `quorate init --from compose.yaml --apply` in the stack's directory (docs/compose.md#convert-an-older-group)"
-    result = quorate("doctor", *options)
-    assert result.code == 1
-    assert result.out.splitlines() == [
-        f"warning [single_container] {problem}",
-        f"  {remedy}",
-        "not tested [agents_respond] the other checks run in the stack: docker compose exec quorate quorate doctor",
-        "1 finding. To accept a risk, add --ignore TOPIC",
-    ]
-    report = json.loads(quorate("doctor", *options, "--output", "json").out)
-    names = {"topic": "single_container", "name": "single_container"}
-    assert report["findings"] == [{**names, "sentence": problem, "remedy": remedy, "is_critical": False, "state": "failed"}]
-    assert (report["ready"], [note["state"] for note in report["notes"]]) == (False, ["unknown"])
-    assert quorate("doctor", *options, "--ignore", "single_container").code == 0
-
-
-def test_older_stack_is_still_examined_on_request_and_in_its_containers(
-    quorate: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    file = compose_stack(tmp_path)
-    assert {"no_backup", "single_container"} <= set(topics(quorate, file, "--offline")[1])
-    token = tmp_path / "token"
-    token.write_text("annas-long-token")
-    token.chmod(0o600)
-    assert {"agent_unreachable", "single_container"} <= set(topics(quorate, file, f"--token-file={token}")[1])
-    monkeypatch.setenv("QUORATE_IN_CONTAINER", "yes")
-    assert {"agent_unreachable", "single_container"} & set(topics(quorate, file)[1]) == {"agent_unreachable"}, "its agents report it"
-
-
-def test_converted_stack_is_not_advised_to_convert(quorate: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    assert "single_container" not in topics(quorate, compose_stack(tmp_path, has_sidecars=False), "--offline")[1]
+def test_directory_of_a_stack_names_the_command_to_run(quorate: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    assert "no_backup" in topics(quorate, compose_stack(tmp_path), "--offline")[1]
     monkeypatch.chdir(tmp_path)
     result = quorate("doctor")
     assert (result.code, result.err) == (78, "this directory has a Compose stack. Run: docker compose exec quorate quorate doctor\n")
+
+
+def test_removed_precondition_may_still_be_ignored_and_accepted(quorate: Run, dead_config: Path) -> None:
+    before = topics(quorate, dead_config, "--offline")
+    dead_config.write_text(f"{dead_config.read_text()}\npreconditions: {{accept: [{{name: quick_resynchronisation}}]}}\n")
+    assert topics(quorate, dead_config, "--offline", "--ignore", "single_container") == before
 
 
 def test_misspelt_topic_is_a_usage_error(quorate: Run, dead_config: Path) -> None:

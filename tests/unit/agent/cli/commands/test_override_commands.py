@@ -7,7 +7,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from aiohttp import web
 
 from agent.cli import override_progress
 from agent.decision.operator.order import Divergence, OrderKind, OrderRequest, Refusal
@@ -15,7 +14,6 @@ from agent.decision.view import EndpointView, RebuildProgress
 from agent.reporting import client_access
 from agent.reporting.status import GroupStatus, WritesStatus
 from agent.toolkit.errors import CoordinationError
-from agent.web import orders
 from tests.unit.agent.cli.commands.test_operator_commands import Terminal
 from tests.unit.agent.cli.conftest import Run
 from tests.unit.agent.web.fake_agent import LOSSY_PLAN, FakeAgent
@@ -98,17 +96,6 @@ def test_a_refused_plan_is_not_submitted(quorate: Run, config: Path, fake_agent:
     fake_agent.order_plan = replace(fake_agent.order_plan, order=None, refusal=Refusal("pg2 is the primary"))
     code, result = run_json(quorate, config, *FAILOVER, *CONFIRM_FLAGS)
     assert (code, result["sentence"], fake_agent.submitted_orders) == (1, "pg2 is the primary", [])
-
-
-def test_agent_without_the_plan_endpoint_is_reported_as_too_old(
-    quorate: Run, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest
-) -> None:
-    async def unknown_route(*_: object) -> None:
-        raise web.HTTPNotFound
-
-    monkeypatch.setattr(orders, "plan", unknown_route)
-    command_result = quorate(*FAILOVER, *CONFIRM_FLAGS, "--config", request.getfixturevalue("config"))
-    assert (command_result.code, "pg1 is too old" in command_result.err) == (1, True)
 
 
 @pytest.mark.parametrize(

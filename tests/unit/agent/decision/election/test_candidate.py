@@ -137,12 +137,6 @@ def test_old_redis_writes_are_required_while_they_may_exist(members: dict[str, A
     assert ranking_with({"group": {"engine": "redis"}, "lease": lease, "members": members}).order == order
 
 
-def test_objection_warns_of_an_agent_that_ignores_the_required_position() -> None:
-    old, new = (ranking_with({"lease": {"required": [3, 5001]}, "members": {"pg3": {"reads_required": reads}}}) for reads in (False, True))
-    assert old.order == new.order == ()
-    assert old.reasons["pg3"].startswith(f"{new.reasons['pg3']}, ")
-
-
 def test_lag_is_measured_from_the_position_in_a_failsafe_request() -> None:
     assert ranking_with({"members": {"pg3": REPORTED_IN_FAILSAFE}}).order == ()
     assert ranking_with({"members": {"pg3": {**REPORTED_IN_FAILSAFE, "heard": "60s ago", "position": [3, 5000]}}}).order == ("pg2",)

@@ -84,7 +84,7 @@ def test_advised_command_is_never_refused(given: dict[str, Any], expected: Order
         (dead_leader(votes={"pg2": "down"}), FAILOVER, "1 of the 2"),
         (dead_leader(pg3={"sightings": [["pg1", 7, 0.1]]}), FAILOVER, "pg1"),
         (dead_leader(service=STOPPED | {"position": [2, 3500]}), FAILOVER, "quorate recover pg-main --to pg2"),
-        *((dead_leader(pg3={"is_old": True}), request, "pg3") for request in (FAILOVER, WITHOUT_PG1, REINIT)),
+        *((dead_leader(pg3={"is_too_old": True}), request, "pg3") for request in (FAILOVER, WITHOUT_PG1, REINIT)),
         (dead_leader(), RECOVER, "--assume-down pg1`"),
         (dead_leader(50), WITHOUT_PG1, "10 s"),
         (dead_leader(connected_since="20s ago"), WITHOUT_PG1, "40 s"),

@@ -5,15 +5,13 @@ import pytest
 from agent.engines.postgres.streams import Streams
 from checks.postgres.facts import ReplicaFacts
 
-STREAMS = Streams(("pg1", "pg2", "pg3"), {"pg3": ""})
+STREAMS = Streams(("pg1", "pg2", "pg3"))
 REPLICA = ReplicaFacts("quorate/pg2", "streaming", "async", 9, 7, 5, 4, 0.1, 100, "12:00", "192.0.2.13")
 
 
 def test_stream_names_map_to_members_and_unknown_names_are_marked() -> None:
     names = ["quorate/PG2", "pg2", "quorate/pg3", "pg3", "walreceiver"]
-    assert [STREAMS.member_of(name) for name in names] == ["pg2", "?pg2", "?quorate/pg3", "pg3", "?walreceiver"]
-    assert [STREAMS.name_of(member) for member in ("pg2", "pg3")] == ["quorate/pg2", "pg3"], "pg3 runs an older agent"
-    assert (STREAMS.uses_stream_name("pg2"), STREAMS.uses_stream_name("pg3")) == (True, False)
+    assert [STREAMS.member_of(name) for name in names] == ["pg2", "?pg2", "pg3", "?pg3", "?walreceiver"]
 
 
 def test_two_replicas_with_the_same_member_name_are_reported() -> None:
@@ -30,7 +28,7 @@ def test_base_backup_of_a_member_is_not_an_unexpected_replica() -> None:
 
 def test_unknown_member_or_invalid_stream_name_never_reaches_synchronous_standby_names() -> None:
     """Postgres treats `*` as any standby, even in quotes."""
-    streams = Streams(("pg1", "pg2"), {"pg2": "*", "*": ""})
+    streams = Streams(("pg1", "pg2"))
     assert [streams.name_of(member) for member in ("pg2", "*", "a'\n")] == ["quorate/pg2", "quorate/no standby", "quorate/no standby"]
     assert streams.name_of("removed") == "quorate/removed"
 

@@ -230,23 +230,25 @@ async def test_state_file_is_plain_json_and_private(path: Path, open_state_dir: 
 
 # ---------------------------------------------------------------------------------------------------- upgrades and downgrades
 
-FIELDS_OF_0_1 = (
-    "highest coordinator vote takeover own_promotions took_writes session lost promise kept_records told shared shared_before writer"
+FIELDS_OF_0_6 = (
+    "highest coordinator vote takeover own_promotions took_writes session lost promise kept_records told shared shared_before writer "
+    "joined_epoch recovered_epoch site move_epoch seen_timeline"
 )
-RECORD_FIELDS_OF_0_1 = (
+RECORD_FIELDS_OF_0_6 = (
     "group holder incarnation epoch sequence nonce terms state voters votes_needed sync_set had_all promotions paused heir final_position "
-    "wrote_to debts system_identifier prior_wait_s cause forced_epochs shared protocol"
+    "wrote_to debts system_identifier prior_wait_s cause forced_epochs shared protocol acknowledged overrides has_unprotected_commits "
+    "lost_bytes required"
 )
 RECORD = LeaseRecord("pg", "a", "boot-1", 3, 7, "n7", Terms(5.0, 0.5), LeaseState.HELD, ("a", "b", "c"), 2)
 
 
-async def test_a_leaders_state_has_no_field_that_version_0_1_rejects(path: Path, open_state_dir: OpenStateDir) -> None:
+async def test_a_leaders_state_has_no_field_that_version_0_6_rejects(path: Path, open_state_dir: OpenStateDir) -> None:
     record = replace(RECORD, acknowledged=Acknowledged("a", 2, 4096))
     state = replace(FULL_STATE, joined_epoch=1, kept_records=(record,))
     await open_state_dir().save("pg", replace(state, kept_records=(replace(record, required=Position(2, 4000)),)), durable=True)
     raw = json.loads((path / "groups" / "pg.json").read_bytes())
-    assert set(raw) == set(FIELDS_OF_0_1.split())
-    assert set(raw["kept_records"][0]) == set(RECORD_FIELDS_OF_0_1.split())
+    assert set(raw) == set(FIELDS_OF_0_6.split())
+    assert set(raw["kept_records"][0]) == set(RECORD_FIELDS_OF_0_6.split())
     assert open_state_dir().load("pg") == replace(state, writer=WRITER)
 
 

@@ -429,14 +429,3 @@ async def test_unusable_device_is_reported_and_the_watchdog_keeps_working(state_
     assert client.greeting.device == f"cannot open {tmp_path / 'none'}: No such file or directory"
     assert await reports_of(client) == ()
     await client.close()
-
-
-async def test_older_watchdog_without_device_support_is_still_used(state_dir: Path) -> None:
-    def older_watchdog(request: protocol.Request) -> Reply:
-        return Refused("malformed", "no such verb") if isinstance(request, protocol.UseDevice) else GREETING
-
-    async with fake_watchdog(state_dir, older_watchdog) as client:
-        client._device = protocol.UseDevice("/dev/watchdog", 3)
-        await client.connect(spawn=False)
-        assert client.greeting is not None
-        assert client.greeting.device == "the watchdog rejected the request: no such verb"

@@ -27,12 +27,12 @@ OBSERVATION_MARGIN_S = 1.5
 class WatchdogProcess:
     """A watchdog process that is killed when `stack` closes."""
 
-    def __init__(self, state: Path, stack: ExitStack, **options: object) -> None:
+    def __init__(self, state: Path, stack: ExitStack, flags=(), **options: object) -> None:
         self.state = state
         self.log = state.parent / f"{state.name}.log"
         with self.log.open("ab") as log:
             settings = {"stdout": log, "stderr": log, "stdin": subprocess.DEVNULL, **options}
-            self.process = subprocess.Popen([sys.executable, "-I", "-S", PROGRAM, "watchdog", "--state-dir", state], **settings)  # type: ignore[call-overload]
+            self.process = subprocess.Popen([sys.executable, "-I", "-S", *flags, PROGRAM, "watchdog", "--state-dir", state], **settings)
         stack.callback(self.end)
         self.client = stack.enter_context(socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET))
         self.client.settimeout(5)

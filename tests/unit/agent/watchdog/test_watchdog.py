@@ -157,6 +157,18 @@ def assert_fences_in_time(watchdog: WatchdogProcess, data_dir: Path, disturb: Ca
     assert 0 <= time.monotonic() - deadline < WAIT_LIMIT_S
 
 
+def test_watchdog_imports_nothing_after_its_start(start, tmp_path):
+    """The disk may hang then, or an upgrade may have replaced Python. The standard library has lazy imports too."""
+    watchdog = start(flags=("-X", "importtime"))
+    assert isinstance(watchdog.ask(Hello()), Greeting)
+    assert_fences_in_time(watchdog, tmp_path / "data", lambda: watchdog.process.send_signal(signal.SIGHUP))
+    watchdog.process.terminate()
+    assert watchdog.process.wait(WAIT_LIMIT_S) == 0
+    before, after = watchdog.log.read_text().split("started in ")
+    assert "import time:" in before
+    assert "import time:" not in after
+
+
 @pytest.mark.parametrize("name", TERMINATING_SIGNALS)
 @pytest.mark.extended
 @pytest.mark.smoke

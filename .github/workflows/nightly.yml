@@ -18,6 +18,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: actions/setup-python@v6
       - id: list
         run: echo "names=$(python3 -m tests.shards --list | jq -Rnc '[inputs]')" >> "$GITHUB_OUTPUT"
 

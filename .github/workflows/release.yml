@@ -20,6 +20,9 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: "3.15"
+      - uses: mamba-org/setup-micromamba@v3
+        with:
+          init-shell: none
       - run: make wheel package image
       - uses: actions/upload-artifact@v6
         with:

@@ -14,14 +14,10 @@ concurrency:
 
 jobs:
   test:
-    strategy:
-      fail-fast: false
-      matrix:
-        python: ["3.11", "3.15"]
     runs-on: ubuntu-24.04
     timeout-minutes: 60  # includes building Consul when its cache has expired
     container:
-      image: python:${{ matrix.python }}-bookworm
+      image: python:3.15-bookworm
       options: --privileged --init  # the tests make network namespaces and control groups
     env:
       XDG_CACHE_HOME: /var/cache
@@ -40,4 +36,3 @@ jobs:
           init-shell: none
       - run: git config --global safe.directory '*'  # the checkout belongs to the runner's user
       - run: .ci/run
-      - run: make test ARGS=--forbid-skips  # .ci/run has tried it only on Debian 13's Python

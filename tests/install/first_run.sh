@@ -16,6 +16,11 @@ variables=()
 docker_capabilities=+chown,+dac_override,+fowner,+fsetid,+kill,+setgid,+setuid,+setpcap,+net_bind_service,+net_raw,+sys_chroot,+mknod
 docker_capabilities+=,+audit_write,+setfcap
 
+# uv would fetch Python from a site that a test machine may not reach.
+install_python() {
+    micromamba create --quiet --yes --prefix "$home/python" --override-channels --channel conda-forge "$@" "python=$(< "$clone/.python-version")" > /dev/null
+}
+
 git clone --quiet --no-hardlinks "$repository" "$clone"
 if [[ -n ${FIRST_RUN_CONSUL:-} ]]; then
     install -D "$FIRST_RUN_CONSUL" "$home/.cache/quorate/bin/consul"
@@ -23,7 +28,7 @@ fi
 case $condition in
     container)  # a minimal Debian 13 with Docker's default capabilities, without ::1, and with /tmp mounted noexec; needs debootstrap
         root=$directory/root
-        env -C "$repository" python3 - "$root" <<'END'
+        env -C "$repository" .venv/bin/python - "$root" <<'END'
 import sys
 from pathlib import Path
 from tests.install.debian import host_mirrors, make_tree
@@ -34,12 +39,13 @@ make_tree(root, "trixie", "git", "make", "python3-venv", "ca-certificates")
 END
         cp --parents --dereference /etc/resolv.conf /etc/hosts /etc/ssl/certs/ca-certificates.crt "$root"
         echo "::1 localhost" >> "$root/etc/hosts"  # Docker writes this even where IPv6 is disabled
+        install_python --relocate-prefix /home/user/python
         mv "$home" "$root/home/user"
         chmod 700 "$root/home/user"
         clone=/home/user${clone#"$home"}
         home=/home/user
         wrapper=(chroot "$root" setpriv --inh-caps -all --bounding-set "-all,$docker_capabilities")
-        variables+=(PATH=/usr/sbin:/usr/bin)
+        variables+=(PATH=/usr/sbin:/usr/bin PYTHON=/home/user/python/bin/python3)
         ;;
     user)
         chown -R nobody: "$home"
@@ -47,7 +53,7 @@ END
         variables+=(PATH=/usr/local/bin:/usr/bin:/bin)
         ;;
     conda)
-        micromamba create --quiet --yes --prefix "$home/python" --override-channels --channel conda-forge python=3.15 pip > /dev/null
+        install_python
         variables+=(PATH="$home/python/bin:$PATH")
         ;;
     customised)  # the shell of an administrator, and an archive instead of a clone

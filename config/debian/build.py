@@ -1,11 +1,11 @@
-"""`make package`: builds a Debian package that contains all dependencies except Python, and so installs without a package index.
+"""`make package`: builds a Debian package that contains Python and all libraries, and so installs without a package index.
 
-/opt/quorate is a virtual environment with one library directory per supported Python version. The host's python3 uses the matching one, so
-a single package fits several Debian and Ubuntu releases and survives an upgrade between them.
+/opt/quorate is conda-forge's CPython, which also runs from another directory. It uses the host's C library, and therefore resolves names as
+the host does. Its OpenSSL reads the host's configuration and trusted certificates.
 """
 
 import argparse
-import hashlib
+import asyncio
 import os
 import shutil
 import subprocess
@@ -13,17 +13,34 @@ import sys
 import tempfile
 from pathlib import Path
 
+import rattler
+
 from agent import __version__
 from agent.cli.commands.completion_command import Shell, completion_script
 from config.debian.pages import manual
 
 ROOT = Path(__file__).resolve().parents[2]
 SOURCES = frozenset({"agent", "checks", "actions", "alerts", "grafana", "config", "pyproject.toml", "setup.py", "README.md", "LICENSE"})
-PYTHONS = ("3.11", "3.12", "3.13")
-"""The Python versions of Debian 12, Ubuntu 24.04 and Debian 13."""
-EXTRAS = "net,dns,route53,aws,hetzner,notify"
-MACHINES = {"amd64": "x86_64", "arm64": "aarch64"}
-GLIBCS = ("2_34", "2_28", "2_17")
+PYTHON = (ROOT / ".python-version").read_text().strip()
+GLIBC = "2.36"
+"""That of Debian 12."""
+CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "quorate/package")
+DOWNLOAD_TIMEOUT_S = 900
+UNUSED = (
+    *("conda-meta", "etc", "include", "*-conda-linux-gnu", "ssl/*", "share/info", "share/man", "share/python_compiler_compat"),
+    *("lib/*.a", "lib/*.sh", "lib/cmake", "lib/pkgconfig", "lib/sqlite*", "lib/tdbc*", "lib/thread*", "lib/*tcl*", "lib/tk*", "lib/libtk*"),
+    *(f"lib/python{PYTHON}/{name}" for name in ("config-*", "idlelib", "tkinter", "turtle*", "lib-dynload/_t[ek]*", "**/__pycache__")),
+    *("share/zoneinfo", "CACHEDIR.TAG", "lib/*/site-packages/bin", "lib/*/site-packages/.lock"),
+)
+"""What only a compiler or a desktop needs, and what the host has."""
+HOST_FILES = {
+    "ssl/cert.pem": "/etc/ssl/certs/ca-certificates.crt",
+    "ssl/certs": "/etc/ssl/certs",
+    "ssl/openssl.cnf": "/etc/ssl/openssl.cnf",
+}
+EXTRAS = "net,dns,grpc,route53,aws,hetzner,notify"
+MACHINES = {"amd64": ("x86_64", "linux-64"), "arm64": ("aarch64", "linux-aarch64")}
+"""The names of each architecture in wheels and at conda-forge."""
 SCRIPTS = ("postinst", "prerm", "postrm")
 CONFFILES = {
     "etc/logrotate.d/quorate": "config/logrotate/quorate",
@@ -43,70 +60,66 @@ def main() -> int:
     """Build the package and print its path."""
     parser = argparse.ArgumentParser(prog="make package", description=(__doc__ or "").splitlines()[0])
     parser.add_argument("--output", type=Path, default=ROOT / "build")
-    parser.add_argument("--pythons", default=" ".join(PYTHONS), help="Python versions, separated by spaces")
     parser.add_argument("--architecture", choices=MACHINES, default=_run("dpkg", "--print-architecture").strip())
     parser.add_argument("--compression", choices=("xz", "gzip", "none"), default="xz")
     args = parser.parse_args()
-    pythons = tuple(args.pythons.split())
     args.output.mkdir(parents=True, exist_ok=True)
     package = args.output / f"quorate_{__version__}_{args.architecture}.deb"
     with tempfile.TemporaryDirectory(prefix="quorate-package-") as name:
         tree = Path(name) / "tree"
-        _build_venv(tree / "opt/quorate", Path(name), pythons, MACHINES[args.architecture])
+        machine, subdir = MACHINES[args.architecture]
+        asyncio.run(_install_python(tree / "opt/quorate", rattler.Subdir(subdir)))
+        _install_quorate(tree / "opt/quorate", Path(name), machine)
+        _adapt(tree / "opt/quorate")
         _install_system_files(tree)
-        _write_control(tree, pythons, args.architecture)
+        _write_control(tree, args.architecture)
         for path in (tree, *tree.rglob("*")):  # whatever the builder's umask is
             if not path.is_symlink():
                 path.chmod(0o755 if path.is_dir() or path.stat().st_mode & 0o100 else 0o644)
         _run("dpkg-deb", "--root-owner-group", f"-Z{args.compression}", "-z3", "--build", str(tree), str(package))
-    sys.stdout.write(f"{package}: {package.stat().st_size >> 20} MB, for Python {', '.join(pythons)}\n")
+    sys.stdout.write(f"{package}: {package.stat().st_size >> 20} MB\n")
     return 0
 
 
-def _build_venv(venv: Path, scratch: Path, pythons: tuple[str, ...], machine: str) -> None:
-    """Install quorate and its libraries from wheels only, so that nothing is compiled and the target Python versions are not needed."""
-    wheels = scratch / "wheels"
-    pip = (sys.executable, "-m", "pip", "--disable-pip-version-check", "-q")
+async def _install_python(prefix: Path, subdir: rattler.Subdir) -> None:
+    """Install the latest release of the Python version that runs on the oldest supported Debian."""
+    system = [
+        rattler.GenericVirtualPackage(rattler.PackageName(name), rattler.Version(version), rattler.BuildString("0"))
+        for name, version in (("__glibc", GLIBC), ("__linux", "6.1"), ("__unix", "0"))
+    ]
+    async with asyncio.timeout(DOWNLOAD_TIMEOUT_S):
+        specs = (f"python {PYTHON}.* *_cp{PYTHON.replace('.', '')}", "pip")
+        gateway = rattler.Gateway(CACHE / "index")
+        records = await rattler.solve(["conda-forge"], specs, gateway, [subdir, "noarch"], virtual_packages=system)
+        await rattler.install(records, prefix, CACHE, platform=subdir, show_progress=False, alternative_target_prefix="/opt/quorate")
+
+
+def _install_quorate(prefix: Path, scratch: Path, machine: str) -> None:
+    """Install quorate and its libraries from wheels only, so that nothing is compiled and the builder's architecture does not matter."""
     source = scratch / "source"  # setuptools writes into the source tree
     shutil.copytree(
         ROOT, source, ignore=lambda directory, names: [name for name in names if Path(directory) == ROOT and name not in SOURCES]
     )
-    _run(*pip, "wheel", "--no-deps", "-w", str(wheels), str(source))
-    wheel = next(wheels.glob("quorate-*.whl"))
-    platforms = [f"--platform=manylinux_{glibc}_{machine}" for glibc in GLIBCS] + [f"--platform=manylinux2014_{machine}"]
-    for python in pythons:
-        target = venv / f"lib/python{python}/site-packages"
-        compatibility_args = (*platforms, f"--python-version={python}", "--implementation=cp", "--only-binary=:all:")
-        constraint_args = ("--constraint", str(ROOT / "requirements.lock"))
-        _run(
-            *pip,
-            "install",
-            *compatibility_args,
-            *constraint_args,
-            "--no-compile",
-            "--target",
-            str(target),
-            f"quorate[{EXTRAS}] @ {wheel.as_uri()}",
-            "async-timeout",  # redis needs it on Debian 12's Python 3.11.2, but pip evaluates that condition for the builder's Python
-        )
-        shutil.rmtree(target / "bin", ignore_errors=True)  # these scripts name the builder's Python in their shebang line
-    _hardlink_duplicates(venv / "lib")
-    (venv / "bin").mkdir()
-    (venv / "bin/python3").symlink_to("/usr/bin/python3")
-    (venv / "bin/quorate").write_text(LAUNCHER)
-    (venv / "bin/quorate").chmod(0o755)
-    (venv / "pyvenv.cfg").write_text("home = /usr/bin\ninclude-system-site-packages = false\n")
+    target = (f"--target={prefix}/lib/python{PYTHON}/site-packages", f"--python-platform={machine}-manylinux_{GLIBC.replace('.', '_')}")
+    options = ("--only-binary=:all:", "--no-binary=quorate", "--link-mode=copy", f"--constraints={ROOT}/requirements.lock")
+    _run(sys.executable, "-m", "uv", "pip", "install", *target, *options, f"quorate[{EXTRAS}] @ {source.as_uri()}")
+    next(prefix.glob("lib/*/site-packages/quorate-*/direct_url.json")).unlink()  # it names the builder's directory
+    _write(prefix / "bin/quorate", LAUNCHER)
+    (prefix / "bin/quorate").chmod(0o755)
 
 
-def _hardlink_duplicates(libraries: Path) -> None:
-    """Replace identical files with hard links, because most files are the same for every Python version."""
-    seen: dict[bytes, Path] = {}
-    for path in sorted(libraries.rglob("*")):
-        if path.is_file():
-            first = seen.setdefault(hashlib.sha256(path.read_bytes()).digest(), path)
-            if first != path:
-                path.unlink()
-                path.hardlink_to(first)
+def _adapt(prefix: Path) -> None:
+    """Keep the licences of what came with Python, delete what quorate does not need, and refer to the host's files."""
+    for record in map(rattler.PrefixRecord.from_path, prefix.glob("conda-meta/*.json")):
+        if (licences := Path(record.extracted_package_dir or "", "info/licenses")).is_dir():
+            shutil.copytree(licences, prefix / "share/licenses" / record.name.normalized, dirs_exist_ok=True)
+    programs = {"quorate", "pip", "python", "python3", f"python{PYTHON}"}
+    unused = [path for pattern in UNUSED for path in prefix.glob(pattern)]
+    _run("rm", "-rf", *map(str, (*unused, *(path for path in prefix.glob("bin/*") if path.name not in programs))))
+    for name, target in HOST_FILES.items():
+        (prefix / name).symlink_to(target)
+    for file in prefix.glob("lib/*/_sysconfigdata*.py"):  # not a link, because the Ansible role tests a package before it installs it
+        _write(file, file.read_text().replace("/opt/quorate/share/zoneinfo", "/usr/share/zoneinfo"))
 
 
 def _install_system_files(tree: Path) -> None:
@@ -130,24 +143,16 @@ def _install_system_files(tree: Path) -> None:
         shutil.copytree(ROOT / name, documents / name)
 
 
-def _write_control(tree: Path, pythons: tuple[str, ...], architecture: str) -> None:
+def _write_control(tree: Path, architecture: str) -> None:
     control = tree / "DEBIAN"
     control.mkdir()
-    major, minor = max(tuple(map(int, python.split("."))) for python in pythons)
-    size_kb = sum({path.lstat().st_ino: path.lstat().st_size for path in tree.rglob("*")}.values()) >> 10
-    fields = {
-        "VERSION": __version__,
-        "ARCHITECTURE": architecture,
-        "SIZE": str(size_kb),
-        "OLDEST": min(pythons, key=lambda python: tuple(map(int, python.split(".")))),
-        "BEYOND": f"{major}.{minor + 1}",
-    }
+    size_kb = sum(path.lstat().st_size for path in tree.rglob("*")) >> 10
+    fields = {"VERSION": __version__, "ARCHITECTURE": architecture, "GLIBC": GLIBC, "SIZE": str(size_kb)}
     text = (ROOT / "config/debian/control").read_text()
     for name, value in fields.items():
         text = text.replace(f"@{name}@", value)
     _write(control / "control", text)
     _write(control / "conffiles", "".join(f"/{path}\n" for path in CONFFILES))
-    _write(control / "triggers", "interest-noawait /usr/bin/python3\n")
     for name in SCRIPTS:
         _write(control / name, (ROOT / "config/debian" / name).read_text())
         (control / name).chmod(0o755)
@@ -155,6 +160,7 @@ def _write_control(tree: Path, pythons: tuple[str, ...], architecture: str) -> N
 
 def _write(path: Path, text: str) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
+    path.unlink(missing_ok=True)  # it may be a hard link into the cache
     path.write_text(text)
 
 

@@ -68,20 +68,17 @@ BENCH_PARTS = ("Patroni", "repmgr")
 """`make test-all` obtains all other parts."""
 IMAGE_PYTHON = version_of("Python", "newest")
 DEBIAN_TREE = cache_bin().parent / f"debian-tree-{IMAGE_PYTHON}"
-DEBIAN_PYTHONS = ("3.11", "3.13")
-WHEEL_PYTHONS = (*DEBIAN_PYTHONS, IMAGE_PYTHON)
 HOST_PACKAGES = "systemd systemd-sysv dbus python3 postgresql redis-server iproute2 procps logrotate"
 OTHER_TOOLS_TREE = cache_bin().parent / "debian-12-host-with-others"
 OTHER_TOOLS_PACKAGES = "patroni python3-consul postgresql-15-repmgr redis-sentinel keepalived haproxy nginx libnginx-mod-stream pgbouncer"
 TWO_VERSIONS_TREE = cache_bin().parent / "debian-13-host-with-postgres-15"
 ROOT = Path(__file__).resolve().parents[2]
 LOCK = ROOT / "requirements.lock"
-OTHER_WHEELS = ("pip", "setuptools", "async-timeout")
-"""redis needs async-timeout on Debian 12's Python 3.11.2, but pip evaluates that condition for the Python that downloads."""
+OTHER_WHEELS = ("pip", "setuptools")
 _PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
 _EXTRAS = [entry for name, extra in _PROJECT["optional-dependencies"].items() if name != "test" for entry in extra]
 _WANTED = (*OTHER_WHEELS, *_PROJECT["dependencies"], *_EXTRAS)
-WHEELS = cache_bin().parent / f"wheels-{hashlib.sha256(LOCK.read_bytes() + repr((WHEEL_PYTHONS, _WANTED)).encode()).hexdigest()[:12]}"
+WHEELS = cache_bin().parent / f"wheels-{hashlib.sha256(LOCK.read_bytes() + repr((IMAGE_PYTHON, _WANTED)).encode()).hexdigest()[:12]}"
 PATRONI = "patroni[consul,psycopg3]>=4.1,<4.2"
 PATRONI_VENV = cache_bin().parent / "patroni-4.1"
 KUBELET_PACKAGES = "kubernetes-server=1.34 kubernetes-node=1.34 kubernetes-client=1.34 etcd coredns cni-plugins"
@@ -256,21 +253,10 @@ def _find_repmgr() -> Path | None:
 
 
 def _obtain_wheels(_: LogFunction) -> None:
-    """Download the wheels of all runtime dependencies, for the Python versions of Debian 12, Debian 13 and the image."""
+    """Download the wheels of all runtime dependencies."""
     partial = WHEELS.with_name(f".{WHEELS.name}")
-    requirements = ("--only-binary=:all:", f"--constraint={LOCK}", *_WANTED)
-    for python in WHEEL_PYTHONS:
-        run(
-            sys.executable,
-            "-m",
-            "pip",
-            "download",
-            "--quiet",
-            f"--dest={partial}",
-            f"--python-version={python}",
-            *requirements,
-            error_prefix="ERROR:",
-        )
+    options = ("--quiet", f"--dest={partial}", "--only-binary=:all:", f"--constraint={LOCK}")
+    run(sys.executable, "-m", "pip", "download", *options, *_WANTED, error_prefix="ERROR:")
     partial.rename(WHEELS)
 
 

@@ -36,10 +36,10 @@ def upgrade(folder: Path, pid: int) -> subprocess.CompletedProcess[str]:
     for name, text in programs.items():
         (folder / "bin" / name).write_text(f"#!/bin/sh\n{text}\n")
         (folder / "bin" / name).chmod(0o755)
-    script = (ROOT / "config/debian/postinst").read_text().replace("/usr/bin/python3", "true")
+    script = (ROOT / "config/debian/postinst").read_text()
     script = script.replace("/opt/quorate", str(folder)).replace("/run/systemd/system", str(folder))
     environment = {"PATH": f"{folder}/bin:{os.environ['PATH']}"}
-    command = ["sh", "-c", script, "postinst", "configure", "0.3.0"]
+    command = ["sh", "-c", script, "postinst", "configure", "0.6.0"]
     return subprocess.run(command, env=environment, capture_output=True, text=True, timeout=4 * WAIT_LIMIT_S, check=True)
 
 

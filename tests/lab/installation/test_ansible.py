@@ -12,7 +12,6 @@ from pathlib import Path
 import pytest
 
 from agent import __version__
-from tests.install.needs import DEBIAN_PYTHONS
 from tests.lab.engines.postgres_template import LEFT_BY_AN_APPLICATION
 from tests.lab.installation.debian.ansible import Run, connection_settings, environment, interrupt_playbook, playbook_program, run_playbook
 from tests.lab.installation.debian.coordinator import assert_admits_no_stranger
@@ -20,15 +19,14 @@ from tests.lab.installation.debian.group import POSTMASTER, THREE_HOSTS, finding
 from tests.lab.installation.debian.hosts import DebianHosts, debian_hosts
 from tests.lab.installation.debian.load import write_load
 from tests.lab.installation.debian.manual import manual_script
-from tests.lab.installation.debian.package import build_package
+from tests.lab.installation.debian.package import build_released_package
 from tests.lab.installation.debian.pager import CHANNELS
 from tests.lab.network import ROOT
-from tests.plugins.left_out import left_out, require_part
+from tests.plugins.left_out import require_part
 from tests.polling import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(1800)]
 
-RELEASE = "8be01954"
 RELEASE_VERSION = "0.6.0"
 ALL = set(THREE_HOSTS)
 QUICKLY = ("-e", "quorate_settle_s=5")
@@ -50,15 +48,8 @@ def test_the_role_passes_ansible_lint(tmp_path: Path) -> None:
 
 
 @pytest.fixture
-def released_package(tmp_path: Path) -> Path:
-    archive = subprocess.run(["/usr/bin/env", "git", "archive", RELEASE], check=False, capture_output=True, cwd=ROOT, timeout=120)
-    if archive.returncode:
-        left_out("an earlier release, needed to test an upgrade", "use a clone with the full history: git fetch --unshallow")
-    checkout = tmp_path / "released"
-    checkout.mkdir()
-    subprocess.run(["/usr/bin/env", "tar", "-x"], input=archive.stdout, check=True, cwd=checkout, timeout=120)
-    shutil.copy(ROOT / "requirements.lock", checkout)  # only its wheels are available
-    return build_package(checkout / "build", DEBIAN_PYTHONS[:1], checkout)
+def released_package() -> Path:
+    return build_released_package()
 
 
 @dataclass(frozen=True)

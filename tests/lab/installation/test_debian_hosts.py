@@ -1,19 +1,32 @@
 """Runs the installation scripts of docs/install.md as written, on Debian 12 and 13 with a real systemd, and then operates those hosts."""
 
 import json
+import re
+import shutil
 from pathlib import Path
 
 import pytest
+import trustme
 
 from tests.lab.installation.debian.group import HEALTHY, POSTMASTER, RUN, THREE_HOSTS, history, leader, three_hosts
 from tests.lab.installation.debian.hosts import DebianHosts, debian_hosts
 from tests.lab.installation.debian.load import WriteLoad, write_load
 from tests.lab.installation.debian.manual import manual_script
+from tests.lab.installation.debian.package import build_released_package
+from tests.lab.network import ROOT
 from tests.plugins.left_out import require_part
 
 MAX_SCRIPT_LINES = 25
 LOCAL = "coordination: {local: {path: /var/lib/quorate/_coordination/coordination.sqlite}}"
 CLUSTER_STATE = "/usr/lib/postgresql/*/bin/pg_controldata /var/lib/postgresql/*/{} | sed -n 's/^Database cluster state: *//p'"
+OWN_CHECKS = """\
+nodes: {db: {}}
+checks:
+  port: {type: tcp, address: "shop.example.test:8443"}
+  shop: {type: http, url: "https://shop.example.test:8443/"}
+  spool: {type: spool, directory: /srv, max_files: 100}
+"""
+PLUGIN_PROJECT = 'project = {name = "our-checks", version = "1", entry-points."quorate.checks".spool = "our_checks:SpoolCheck"}'
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(1200)]
 
@@ -46,7 +59,7 @@ def test_three_hosts_are_installed_upgraded_and_rebooted(debian_tree: Path, pack
     with debian_hosts(THREE_HOSTS, debian_tree, {"pg2": "PG2.example.test"}) as hosts:
         hosts.run_on("edge1", "apt-get -y -q purge 'postgresql*' && userdel postgres")
         assert "(primary: pg2" in hosts.shell(script, package.parent)
-        hosts.run_on("pg1", "/opt/quorate/bin/python3 -c 'import dns.asyncquery, boto3, hcloud, apprise, redis'")  # none is incomplete
+        hosts.run_on("pg1", "/opt/quorate/bin/python3 -c 'import dns.asyncquery, boto3, hcloud, apprise, redis, h2'")  # none is incomplete
         hosts.run_on("pg1", "quorate config check --node pg1 && logrotate --force /etc/logrotate.d/quorate")
         assert_upgrade_keeps_postgres_running(hosts, "pg2")
         with write_load(hosts, tmp_path) as load:
@@ -94,6 +107,49 @@ def assert_stopping_the_target_switches_over(hosts: DebianHosts, load: WriteLoad
     hosts.run_on(old, "systemctl start quorate.target")
     hosts.retry_on(old, HEALTHY)
     assert history(hosts, old)[-1][0] == "switchover"
+
+
+@pytest.mark.usefixtures("namespaces")
+def test_the_last_release_is_upgraded_under_load_and_then_rebooted(package, tmp_path):
+    with three_hosts(build_released_package(), require_part("Debian 12")) as hosts, write_load(hosts, tmp_path) as load:
+        for name in ("edge1", "pg1", "pg2"):
+            hosts.shell(f"scp {package} {name}:/tmp/quorate.deb")
+            assert_upgrade_keeps_postgres_running(hosts, name)
+            assert hosts.run_on(name, "ls -d /opt/quorate/lib/python3.* /opt/quorate/*.cfg 2> /dev/null || true").endswith("/python3.15")
+            agent = "$(systemctl show -P MainPID quorate-agent)"
+            assert hosts.run_on(name, f"readlink /proc/{agent}/exe") == "/opt/quorate/bin/python3.15"
+        hosts.retry_on("edge1", f"quorate status --details | grep -w sync && {HEALTHY}")
+        reboot_in_turn(hosts, load, "sync")
+        load.assert_no_row_is_lost()
+
+
+def test_the_packages_python_uses_the_hosts_authorities_and_names_and_loads_plugins(debian_tree, package, tmp_path):
+    authority = trustme.CA()
+    authority.cert_pem.write_to_path(tmp_path / "ca.pem")
+    authority.issue_cert("shop.example.test").private_key_and_cert_chain_pem.write_to_path(tmp_path / "shop.pem")
+    (tmp_path / "quorate.yaml").write_text(OWN_CHECKS)
+    (tmp_path / "our_checks.py").write_text(re.search(r"```python\n(.*?)```", (ROOT / "docs/plugins.md").read_text(), re.DOTALL)[1])
+    (tmp_path / "pyproject.toml").write_text(PLUGIN_PROJECT)
+    shutil.copy(next(require_part("wheels").glob("setuptools-*")), tmp_path)
+    with debian_hosts({"db": 11}, debian_tree) as hosts:
+
+        def results():
+            lines = hosts.run_on("db", "quorate check --config /srv/quorate.yaml --output json || true")
+            return {check["name"]: check["status"] for check in json.loads(lines)["checks"]}
+
+        hosts.shell(f"scp {package} db:/tmp/quorate.deb; tar -C {tmp_path} -c . | ssh db tar -C /srv -x")
+        hosts.run_on("db", "apt-get -y -q purge 'python3*' && ! test -e /usr/bin/python3 && dpkg -x /tmp/quorate.deb /var/tmp/new")
+        hosts.run_on("db", """/var/tmp/new/opt/quorate/bin/python3 -c 'import agent, zoneinfo; zoneinfo.ZoneInfo("Europe/Oslo")'""")
+        hosts.run_on("db", "dpkg -i /tmp/quorate.deb")
+        hosts.run_on("db", "/opt/quorate/bin/pip install --no-index --find-links /srv /srv")
+        hosts.run_on("db", "echo 127.0.0.1 shop.example.test >> /etc/hosts")
+        hosts.run_on("db", "systemd-run --working-directory=/srv /opt/quorate/bin/python3 -m http.server --tls-cert shop.pem 8443")
+        hosts.retry_on("db", "ss -ltn | grep :8443")
+        assert results() == {"port": "healthy", "shop": "unhealthy", "spool": "healthy"}
+        hosts.run_on("db", "mkdir -p /etc/ssl/certs; cat /srv/ca.pem >> /etc/ssl/certs/ca-certificates.crt")
+        assert results() == {"port": "healthy", "shop": "healthy", "spool": "healthy"}
+        hosts.run_on("db", "dpkg -i /tmp/quorate.deb; sed -i 's/^hosts:.*/hosts: dns/' /etc/nsswitch.conf")
+        assert results() == {"port": "unhealthy", "shop": "unhealthy", "spool": "healthy"}
 
 
 def test_the_package_runs_the_demo(debian_tree: Path, package: Path) -> None:

@@ -12,7 +12,6 @@ from functools import partial
 from pathlib import Path
 
 from agent.reporting.status import GroupStatus, Level, StatusDocument, from_json
-from tests.install.needs import DEBIAN_PYTHONS
 from tests.lab.engines.postgres_template import PROBE_SQL
 from tests.lab.installation.debian.hosts import DebianHosts, debian_hosts
 from tests.lab.installation.debian.package import build_package
@@ -107,7 +106,7 @@ def running_stack(say: Callable[[str], None]) -> Iterator[Stack]:
     """Yield the stack once its agents have been started."""
     say("Booting three Debian hosts, and building the package.")
     with debian_hosts(NODES, require_part("Debian 12"), in_memory=True) as hosts, ThreadPoolExecutor(len(NODES)) as pool:
-        building = pool.submit(build_package, hosts.shared_dir, DEBIAN_PYTHONS[:1])
+        building = pool.submit(build_package, hosts.shared_dir)
         monitoring_host = hosts.network.add("monitoring", outside.NUMBER)
         with network_of(monitoring_host.netns):
             stack = Stack(hosts, Outside(monitoring_host, hosts.network.directory / "monitoring"))

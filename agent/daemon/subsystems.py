@@ -127,8 +127,21 @@ class Subsystems:
 
     def _build_jobs(self) -> Jobs:
         parts = self._parts
-        shared_args = (parts.node, parts.incarnation, parts.clock, parts.coordinator, parts.audit, parts.directory, parts.configuration)
-        return Jobs(Host(*shared_args, self._operations, parts.groups, self._document, self._group_status, self._traffic.splits))
+        host = Host(
+            node=parts.node,
+            incarnation=parts.incarnation,
+            clock=parts.clock,
+            coordinator=parts.coordinator,
+            audit=parts.audit,
+            directory=parts.directory,
+            configuration=parts.configuration,
+            groups=self._operations,
+            loops=parts.groups,
+            status=self._document,
+            group=self._group_status,
+            splits=self._traffic.splits,
+        )
+        return Jobs(host)
 
     def _document(self) -> StatusDocument:
         """Return the status, for the subsystems that also contribute to it and are therefore built before its service."""

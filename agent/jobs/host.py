@@ -18,7 +18,7 @@ from agent.toolkit.instant import Instant, has_passed
 lazy from agent.traffic.split import TrafficSplit
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class Host:
     """This node's agent. Jobs change a group only as operators do, through `groups`, and never write a lease."""
 

@@ -73,7 +73,21 @@ async def node(tmp_path: Path) -> AsyncIterator[Node]:
     state = SimpleNamespace(reading=None, standby_site=None, group=SimpleNamespace(active_site=None))
     loops = {name: SimpleNamespace(view=None, decision=None, context=SimpleNamespace(runtime_state=state)) for name in groups}
     requests = GroupOperations(clock, coordinator, audit, loops, {})
-    runner = JobRunner(Host("a", "1", clock, coordinator, audit, tmp_path, configuration, requests, loops, lambda: None, lambda _: None))
+    runner = JobRunner(
+        Host(
+            node="a",
+            incarnation="1",
+            clock=clock,
+            coordinator=coordinator,
+            audit=audit,
+            directory=tmp_path,
+            configuration=configuration,
+            groups=requests,
+            loops=loops,
+            status=lambda: None,
+            group=lambda _: None,
+        )
+    )
     yield Node(runner, JobStore(coordinator))
     await runner.stop()
     await coordinator.close()

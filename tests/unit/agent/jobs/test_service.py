@@ -29,7 +29,21 @@ async def test_coordinator_is_queried_for_jobs_only_once_they_are_configured(tmp
     audit = EventLog(clock, structlog.get_logger())
     loops = {"g": SimpleNamespace(view=None, context=SimpleNamespace(runtime_state=runtime_state))}
     groups = GroupOperations(clock, coordinator, audit, loops, {})
-    jobs = Jobs(Host("a", "1", clock, coordinator, audit, tmp_path, configured(), groups, loops, lambda: None, lambda _: None))
+    jobs = Jobs(
+        Host(
+            node="a",
+            incarnation="1",
+            clock=clock,
+            coordinator=coordinator,
+            audit=audit,
+            directory=tmp_path,
+            configuration=configured(),
+            groups=groups,
+            loops=loops,
+            status=lambda: None,
+            group=lambda _: None,
+        )
+    )
     try:
         await jobs.reconfigure(configured())
         await holds_async(lambda: jobs.poll_markers() or not requests, 0.5)

@@ -77,10 +77,10 @@ def discover(options: InitOptions) -> tuple[Draft, Server | None]:
 def _import_and_detect(options: InitOptions) -> tuple[Draft, Server | None]:
     draft = Draft()
     host = ThisHost(options.node, None if options.address is None else _parse_host("--address", options.address))
-    for path in options.sources:
-        readings = sources.read(path, host)
+    for file in sources.identify(options.sources):
+        readings = sources.read(file, host)
         if any(draft.has_group_of(reading) for reading in readings.values()):  # only a group's first file is this host's
-            readings = sources.read(path, replace(host, is_source=False))
+            readings = sources.read(file, replace(host, is_source=False))
         for source, reading in readings.items():
             draft.merge(reading, source)
     draft.finalise()

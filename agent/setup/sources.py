@@ -1,11 +1,11 @@
-"""Detects the format of a file and calls its importer: Patroni, keepalived, Sentinel, repmgr, Compose or environment variables."""
+"""Calls the importer for a file of `--from`. The file's name or a prefix gives its format, never its content."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
-from functools import partial
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
+from typing import NamedTuple
 
 from agent.configuration.loader import read_text
 from agent.configuration.parsing.document import Tree, UnreadableDocument, read_foreign_document
@@ -17,44 +17,71 @@ from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.text import clean
 from agent.toolkit.tokens import without_comment
 
-KNOWN_FORMATS = "patroni.yml, keepalived.conf, sentinel.conf, repmgr.conf, a Compose file or a file of environment variables"
+FORMATS = {
+    "compose": ("*compose*.y*ml", "*compose*.json"),
+    "env": ("*.env", ".env.*"),
+    "patroni": ("*patroni*", "patroni/*"),
+    "repmgr": ("*repmgr*",),
+    "keepalived": ("*keepalived*", "keepalived/*"),
+    "sentinel": ("*sentinel*",),
+}
+"""The usual names of each format's files. The first match counts."""
 SERVICE_VARIABLES = f"REPMGR_PARTNER_NODES, {' or '.join(container_variables.SERVICES)}"
 MAX_LINES = 20_000
 MAX_SERVICES = 32
 UNDECODABLE = "\ufffd"
 
 
-def read(path: Path, host: ThisHost) -> dict[str, ImportResult]:
+class Source(NamedTuple):
+    """A file to import, and its key in FORMATS."""
+
+    path: Path
+    format: str
+
+
+def identify(arguments: Iterable[Path]) -> list[Source]:
+    """Return the source for each FILE or FORMAT:FILE. Raises ConfigurationError.
+
+    A file with an unusual name continues the one before it, if both have the same suffix.
+    """
+    sources: list[Source] = []
+    for path in arguments:
+        prefix, _, rest = str(path).partition(":")
+        usual = (name for name, patterns in FORMATS.items() if any(path.match(pattern, case_sensitive=False) for pattern in patterns))
+        if rest and prefix in FORMATS:
+            sources.append(Source(Path(rest), prefix))
+        elif name := next(usual, None) or (sources and sources[-1].path.suffix == path.suffix and sources[-1].format):
+            sources.append(Source(path, name))
+        else:
+            read_text(path, errors="replace")  # a mistyped name is the likelier error
+            advice = f"write --from FORMAT:{path}, where FORMAT is one of {', '.join(FORMATS)}"
+            raise ConfigurationError((f"{path}: the name does not give the file's format; {advice}",))
+    return sources
+
+
+def read(source: Source, host: ThisHost) -> dict[str, ImportResult]:
     """Import a configuration file, and return the results keyed by a label for their origin.
 
     There is one result, except for a Compose file, which has one for each service. Raises ConfigurationError.
     """
+    path = source.path
     text = read_text(path, errors="replace")
     try:
         if "\0" in text:
             raise ConfigurationError(("the file contains NUL bytes; if it is UTF-16 or UTF-32 text, save it as UTF-8",))
         if not text.strip():
-            raise ConfigurationError((f"the file is empty; expected {KNOWN_FORMATS}",))
+            raise ConfigurationError(("the file is empty",))
         if text.lstrip().startswith("```"):
             raise ConfigurationError(("the file begins with a Markdown code fence; remove the lines with ```",))
         if text.count("\n") > MAX_LINES:
             raise ConfigurationError((f"the file has more than {MAX_LINES} lines",))
-        readings = {f"{path}{suffix}": reading for suffix, reading in _read(text, host, path.stem)}
+        readings = {f"{path}{suffix}": reading for suffix, reading in _read(source, text, host)}
         if UNDECODABLE in repr([(result.keys, result.secrets) for result in readings.values()]):
             raise ConfigurationError((_encoding_error(text),))
     except ConfigurationError as error:
         problem = _encoding_error(text) if UNDECODABLE in error.problems[0] else error.problems[0]
         raise ConfigurationError((f"{path}: {clean(problem, 400)}",)) from None
     return readings
-
-
-def is_compose_file(path: Path) -> bool:
-    """Return whether the file is a Compose file, or a part of one without services. Raises ConfigurationError if it cannot be read."""
-    text = read_text(path, errors="replace")
-    return (
-        _is_compose(text)
-        or re.search(r"""(?m)(?:^|\A\{)["']?(?:services|include|networks|volumes|secrets|configs)["']? *:""", text) is not None
-    )
 
 
 def describes_other_hosts(path: Path) -> bool:
@@ -65,14 +92,6 @@ def describes_other_hosts(path: Path) -> bool:
     return any(re.search(assignment, line, re.IGNORECASE) for line in lines)
 
 
-def _has_line(text: str, start: str) -> bool:
-    return re.search(rf"^[^\S\n]*+{start}", text, re.MULTILINE | re.IGNORECASE) is not None
-
-
-def _is_compose(text: str) -> bool:
-    return _has_line(text, r"""["']?services["']?[^\S\n]*+:""") and not _has_line(text, r"scope[^\S\n]*+:")
-
-
 def _encoding_error(text: str) -> str:
     """Return the message for a value that is not valid UTF-8. Comments are skipped, because they may be in any encoding."""
     lines = (number for number, line in enumerate(text.split("\n"), 1) if UNDECODABLE in without_comment(line, "#!"))
@@ -80,29 +99,25 @@ def _encoding_error(text: str) -> str:
     return f"line {number}: invalid UTF-8; save the file as UTF-8" if number else "an escape sequence in a value is not valid UTF-8"
 
 
-def _read(text: str, host: ThisHost, file_name: str) -> Iterator[tuple[str, ImportResult]]:
-    has_line = partial(_has_line, text)
-    if _is_compose(text):
+def _read(source: Source, text: str, host: ThisHost) -> Iterator[tuple[str, ImportResult]]:
+    if source.format == "compose":
         yield from _read_compose(text, host)
         return
     refuse_template(text)
-    if has_line(r"(?:vrrp_instance|vrrp_script|global_defs)\b"):
-        yield "", keepalived.read(text, host, file_name)
-    elif has_line(r"sentinel[^\S\n]++(?:monitor|myid|known-)"):
-        yield "", sentinel.read(text, host)
-    elif has_line(r"""\{?[^\S\n]*+["']?(?:scope|restapi|bootstrap)["']?[^\S\n]*+:"""):
-        yield "", patroni.read(_parse_yaml(text), host)
-    elif has_line(r"conninfo\b"):
-        yield "", repmgr.read(text, host)
-    elif variables.ASSIGNMENT.search(text):
-        reading = ImportResult()
-        if not _read_variables(variables.read_file(text, reading), reading, host):
-            raise ConfigurationError(
-                (f"found no service to import; expected the variable {SERVICE_VARIABLES}, or `conninfo` in a repmgr.conf",)
-            )
-        yield "", reading
-    else:
-        raise ConfigurationError((f"unknown file format; expected {KNOWN_FORMATS}",))
+    match source.format:
+        case "keepalived":
+            yield "", keepalived.read(text, host, source.path.stem)
+        case "sentinel":
+            yield "", sentinel.read(text, host)
+        case "patroni":
+            yield "", patroni.read(_parse_yaml(text), host)
+        case "repmgr":
+            yield "", repmgr.read(text, host)
+        case _:
+            reading = ImportResult()
+            if not _read_variables(variables.read_file(text, reading), reading, host):
+                raise ConfigurationError((f"found no service to import; expected the variable {SERVICE_VARIABLES}",))
+            yield "", reading
 
 
 def _read_compose(text: str, host: ThisHost) -> Iterator[tuple[str, ImportResult]]:

@@ -39,14 +39,17 @@ lazy from agent.setup.import_result import to_name
 lazy from agent.setup.own_files import ignore_secrets, require_replaceable
 lazy from agent.setup.redis_from_backup import create as create_redis
 lazy from agent.setup.render import render_configuration
-lazy from agent.setup.sources import describes_other_hosts, is_compose_file
+lazy from agent.setup.sources import Source, describes_other_hosts, identify
 lazy from agent.toolkit.clock import SystemClock
 
 app = typer.Typer()
 
 EXIT_INCOMPLETE = 1
 STACK_OPTIONS = "--monitor, --docker-socket, --failover, --no-failover, --project-name and --env-file"
-FROM_HELP = "Import patroni.yml, keepalived.conf, sentinel.conf, repmgr.conf, a Compose file or an environment file. Repeatable."
+FROM_HELP = (
+    "Import patroni.yml, keepalived.conf, sentinel.conf, repmgr.conf, compose.yaml or .env. For another name, write FORMAT:FILE, "
+    "as in patroni:pg1.yml. Repeatable."
+)
 ADDRESS_HELP = "Address at which other hosts reach this one."
 DATA_DIR_HELP = "Select the local PostgreSQL by data directory."
 WITNESS_HELP = "Add a witness, which only votes. Repeatable."
@@ -135,8 +138,9 @@ def init(
     kind = _selected_coordinator(context, coordinator, (consul_config, consul_policy), has_etcd_options=has_etcd_options)
     host_options = (node, address, data_dir, port, members, witnesses, consul_config, consul_policy, vip, replace_sentinel, client)
     is_requested = any((monitor, docker_socket, no_failover, failover is not None, project_name, env_files))
-    if _is_for_stack(sources or [], is_requested=is_requested, has_host_options=has_etcd_options or any(host_options)):
-        stack = _read_project(sources, env_files, project_name)
+    files = identify(sources or ())
+    if _is_for_stack(files, is_requested=is_requested, has_host_options=has_etcd_options or any(host_options)):
+        stack = read_project([file.path for file in files], env_files or [], project_name or "")
         return _init_stack(stack, output, answers, failover, coordinator, no_failover=no_failover, apply=apply, docker_socket=docker_socket)
     options = assembly.InitOptions(
         node=node or _default_node(),
@@ -205,10 +209,6 @@ def _default_node() -> str:
     return to_name(os.environ.get("QUORATE_NODE") or socket.gethostname().partition(".")[0])
 
 
-def _read_project(sources: list[Path] | None, env_files: list[Path] | None, project_name: str | None) -> Project:
-    return read_project(sources or [], env_files or [], project_name or "")
-
-
 def _selected_coordinator(
     context: typer.Context, named: Coordinator | None, consul_files: tuple[Path | None, ...], *, has_etcd_options: bool
 ) -> str | None:
@@ -265,12 +265,12 @@ def _owns_its_groups(file: Path, node: str) -> bool:
     return not refusals
 
 
-def _is_for_stack(sources: list[Path], *, is_requested: bool, has_host_options: bool) -> bool:
+def _is_for_stack(sources: list[Source], *, is_requested: bool, has_host_options: bool) -> bool:
     """Return whether to write a sidecar for a Compose project, instead of a configuration for agents on hosts."""
-    is_possible = bool(sources) and not has_host_options and all(map(is_compose_file, sources))
+    is_possible = bool(sources) and not has_host_options and all(source.format == "compose" for source in sources)
     if is_requested and not is_possible:
         raise UsageError(f"{STACK_OPTIONS} need --from with only Compose files, and no option that describes a host")
-    if is_possible and not is_requested and (source := next(filter(describes_other_hosts, sources), None)):
+    if is_possible and not is_requested and (source := next((file.path for file in sources if describes_other_hosts(file.path)), None)):
         echo_stderr(f"{source}: importing the group that its variables describe. To monitor its services instead, add --monitor")
         return False
     return is_possible

@@ -1,5 +1,6 @@
 """A helper that runs `quorate init --from` without writing its result, and a sample file of each format."""
 
+import re
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -128,12 +129,19 @@ class Imported:
         return self.draft.secrets[Path(login["password_file"]).name]
 
 
-def imported(directory: Path, *contents: str | bytes, **options: Any) -> Imported:
+def _tool_of(content: str | bytes) -> str:
+    """Return the format of a test's file, so that a test need not name it."""
+    words = {"compose": "^services:", "keepalived": "vrrp_|global_defs", "sentinel": "^sentinel ", "repmgr": "^conninfo", "env": r"^\w+="}
+    return next((tool for tool, pattern in words.items() if re.search(pattern, str(content), re.MULTILINE)), "patroni")
+
+
+def imported(directory: Path, *contents: str | bytes, tool: str = "", **options: Any) -> Imported:
     """Import the files in this order on the node `here`. Raises the errors that the command would report."""
     paths = [directory / f"file{number}" for number in range(len(contents))]
     for path, content in zip(paths, contents, strict=True):
         path.write_bytes(content if isinstance(content, bytes) else content.encode())
-    init_options = assembly.InitOptions(**{"node": "here", "sources": tuple(paths), **options})
+    sources = tuple(Path(f"{tool or _tool_of(content)}:{path}") for path, content in zip(paths, contents, strict=True))
+    init_options = assembly.InitOptions(**{"node": "here", "sources": sources, **options})
     draft, _ = assembly.discover(init_options)
     assembly.complete(draft, init_options, directory)
     text = render_configuration(draft.keys)

@@ -12,6 +12,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from agent.setup.sources import FORMATS, identify
 from agent.toolkit.errors import ConfigurationError
 from tests.unit.agent.setup.imports import SAMPLES, Imported, imported, refusal
 
@@ -34,6 +35,7 @@ EQUIVALENT_VARIANTS: dict[str, Callable[[str], str | bytes]] = {
     "lower-case keys": with_key_case(str.lower),
     "full-width letters": lambda text: text.replace("scope: s", "scope: \uff53"),
 }
+TOOLS = {name: name for name in SAMPLES} | {"image": "env", "stack": "env"}
 REJECTED_ENCODINGS = {"latin-1": r"line \d+: invalid UTF-8", "utf-16-le": "UTF-16", "utf-32": "UTF-32"}
 
 
@@ -48,9 +50,9 @@ def test_reformatted_file_imports_identically_and_an_unsupported_encoding_is_rep
     expected = outcome(imported(tmp_path, SAMPLES[name]))
     assert "ü" in str(expected)
     for variant, save in EQUIVALENT_VARIANTS.items():
-        assert outcome(imported(tmp_path, save(SAMPLES[name]))) == expected, variant
+        assert outcome(imported(tmp_path, save(SAMPLES[name]), tool=TOOLS[name])) == expected, variant
     for encoding, cause in REJECTED_ENCODINGS.items():
-        assert re.search(cause, refusal(tmp_path, SAMPLES[name].encode(encoding))), encoding
+        assert re.search(cause, refusal(tmp_path, SAMPLES[name].encode(encoding), tool=TOOLS[name])), encoding
 
 
 @pytest.mark.parametrize("name", SAMPLES)
@@ -93,9 +95,35 @@ def test_a_variable_that_is_set_is_expanded(tmp_path: Path, monkeypatch: pytest.
 
 
 @pytest.mark.parametrize(
-    ("text", "cause"), [("127.0.0.1 localhost\n", "unknown file format"), ("\n", "empty"), ("```\nscope: a", "Markdown")]
+    ("arguments", "formats"),
+    [
+        ("/etc/patroni/config.yml pg2.yml", "patroni patroni"),
+        ("/etc/repmgr.conf repmgr.env .env .env.prod", "repmgr env env env"),
+        ("/etc/redis/sentinel.conf /etc/keepalived/keepalived.conf lb2.conf", "sentinel keepalived keepalived"),
+        ("patroni/docker-compose.yml Compose.prod.yaml prod.yaml", "compose compose compose"),
+        ("sentinel.conf keepalived:sentinel-host.conf", "sentinel keepalived"),
+    ],
 )
-def test_file_of_an_unsupported_format_is_rejected(tmp_path: Path, text: str, cause: str) -> None:
+def test_name_or_prefix_gives_the_format(arguments: str, formats: str) -> None:
+    expected = [(Path(argument.rpartition(":")[2]), name) for argument, name in zip(arguments.split(), formats.split(), strict=True)]
+    assert identify(map(Path, arguments.split())) == expected
+
+
+@pytest.mark.parametrize("arguments", ["pg1.yml", "keepalived.conf pg1.yml"])
+def test_name_that_gives_no_format_is_refused_with_the_remedy(arguments: str, tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    Path("pg1.yml").write_text(SAMPLES["patroni"], encoding="utf-8")
+    with pytest.raises(ConfigurationError, match=r"pg1\.yml: the name does not give the file's format; write --from FORMAT:pg1\.yml"):
+        identify(map(Path, arguments.split()))
+
+
+@pytest.mark.parametrize(("name", "tool"), [(name, tool) for name in SAMPLES for tool in FORMATS if tool != TOOLS[name]])
+def test_file_of_another_format_is_not_imported(tmp_path: Path, name: str, tool: str) -> None:
+    assert refusal(tmp_path, SAMPLES[name], tool=tool).startswith("file0: ")
+
+
+@pytest.mark.parametrize(("text", "cause"), [("\n", "empty"), ("```\nscope: a", "Markdown")])
+def test_file_without_a_configuration_is_rejected(tmp_path: Path, text: str, cause: str) -> None:
     assert cause in refusal(tmp_path, text)
 
 
@@ -138,7 +166,7 @@ from agent.toolkit.errors import ConfigurationError
 for path in sorted(pathlib.Path(sys.argv[1]).iterdir()):
     print(path.name, flush=True)
     with contextlib.suppress(ConfigurationError):
-        sources.read(path, ThisHost("here"))
+        sources.read(*sources.identify([path]), ThisHost("here"))
 """
 
 
@@ -154,10 +182,12 @@ def test_large_repetitive_files_need_bounded_time_and_memory(tmp_path: Path) -> 
     size = 300_000
     for name in ("keepalived", "sentinel", "repmgr", "stack"):
         for number, piece in enumerate((" ", " \n", '"', "'\\", "{{", "${", "a;", "x=${x}${x}\n")):
-            (tmp_path / f"{name}{number}").write_text(f"{SAMPLES[name]}x={piece * (size // len(piece))}!")
-    (tmp_path / "doubling").write_text(SAMPLES["image"] + "A=aa\n" + "A=${A}${A}\n" * 100)
-    (tmp_path / "peers").write_text(f"vrrp_instance a {{ unicast_peer {{ {';'.join(f'h{n}' for n in range(19_000))} }} }}")
-    (tmp_path / "merges").write_text("scope: &a0 {a: b}\n" + "".join(f"k{n}: &a{n + 1} {{<<: [*a{n}, *a{n}]}}\n" for n in range(60)))
+            (tmp_path / f"{number}.{TOOLS[name]}").write_text(f"{SAMPLES[name]}x={piece * (size // len(piece))}!")
+    (tmp_path / "doubling.env").write_text(SAMPLES["image"] + "A=aa\n" + "A=${A}${A}\n" * 100)
+    (tmp_path / "peers.keepalived").write_text(f"vrrp_instance a {{ unicast_peer {{ {';'.join(f'h{n}' for n in range(19_000))} }} }}")
+    (tmp_path / "merges.patroni").write_text(
+        "scope: &a0 {a: b}\n" + "".join(f"k{n}: &a{n + 1} {{<<: [*a{n}, *a{n}]}}\n" for n in range(60))
+    )
     command = [sys.executable, "-c", LARGE, tmp_path]
     process = subprocess.run(command, preexec_fn=limit_resources, capture_output=True, text=True, check=False, timeout=600)
     assert process.returncode == 0, f"{process.stdout.split()[-1:]}: {process.stderr[-1000:]}"

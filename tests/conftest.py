@@ -3,6 +3,7 @@
 import gc
 import os
 import re
+import shlex
 import signal
 import tempfile
 from collections.abc import Callable, Generator, Iterator
@@ -93,6 +94,16 @@ def loopback_address(request: pytest.FixtureRequest) -> str:
 def program_dir() -> Path:
     """Like `tmp_path`, for a test that creates a program. /tmp may be mounted `noexec`."""
     return program_directory()
+
+
+@pytest.fixture
+def compose(program_dir: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make `docker compose` run the real Compose, without Docker. Any other `docker` command prints nothing, as if no container ran."""
+    program = shlex.quote(str(require_part("Compose")))
+    (program_dir / "docker").write_text(f'#!/bin/sh\n[ "$1" = compose ] || exit 0\nshift\nexec {program} "$@"\n')
+    (program_dir / "docker").chmod(0o755)
+    monkeypatch.setenv("PATH", str(program_dir), prepend=os.pathsep)
+    monkeypatch.setenv("DOCKER_HOST", f"unix://{program_dir}/absent.sock")
 
 
 @pytest.fixture(scope="session")

@@ -81,9 +81,8 @@ def _update_group(project: Project, draft: StackDraft, output: Path, answers: Ke
         _start_group(project, assemble(project, draft, output, answers, adoption), adoption)
     else:
         files = assemble(project, draft, output, answers, adoption)
-        if project.is_resolved:
-            create_lasting_volumes(project, adoption)
-            transitions.remove_unused_programs(project)
+        create_lasting_volumes(project, adoption)
+        transitions.remove_unused_programs(project)
         if apply:
             reset_roles(project, adoption, _passwords(files))
             echo(f"set the passwords and privileges of the roles {', '.join(ROLES.values())}")

@@ -1,4 +1,7 @@
-"""Reads environment variables from an environment file or from the services of a Compose file."""
+"""Reads the variables of another tool's group from an environment file, or from the services of a Compose file.
+
+Compose is not used: the import runs on database hosts, which may lack it, and `docker run --env-file` keeps a `$` that it would expand.
+"""
 
 from __future__ import annotations
 

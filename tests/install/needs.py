@@ -48,6 +48,7 @@ DEFAULT_PARTS = (
     "HAProxy",
     "BIND",
     "pgBackRest",
+    "Compose",
 )
 """The parts that `make test` obtains. It also uses Consul if that is present. A test that needs any other part is marked `extended`."""
 SMOKE_PARTS = (
@@ -369,6 +370,15 @@ def _packages_for_debian_12(name: str, purpose: str, release: str) -> Part:
     )
 
 
+def _obtain_compose(_: LogFunction) -> None:
+    """Unpack the distribution's Compose, unless that is the first, in Python, as on Debian 12. Otherwise take conda-forge's."""
+    dependencies = debian.dependencies("docker-compose") if find_program("apt-get") else None
+    if dependencies is None or any("python" in name for name in dependencies):
+        install_program("docker-compose", "docker-compose=2")
+    else:
+        debian.unpack(("docker-compose",), ("usr/libexec/docker/cli-plugins/docker-compose",))
+
+
 def _obtain_traefik(log: LogFunction) -> None:
     """Install Traefik from conda-forge, which takes seconds. If that fails, build it from source."""
     try:
@@ -465,11 +475,11 @@ PARTS: Mapping[str, Part] = {
         _system_part("Docker", "fail over and fence containers in a real Docker Engine", "docker.io", lambda: find_program("dockerd")),
         Part(
             name="Compose",
-            purpose="bring compose.yaml up",
+            purpose="read Compose files, and bring compose.yaml up",
             hint="put docker-compose 2 on PATH, or micromamba, which gets it from conda-forge",
             find=lambda: find_program("docker-compose", "Docker Compose version"),
-            obtain=lambda _: install_program("docker-compose", "docker-compose=2"),
-            cost="micromamba create docker-compose (60 MB into the cache, about 10 s)",
+            obtain=_obtain_compose,
+            cost="unpacking docker-compose, or micromamba create (60 MB into the cache, about 10 s)",
         ),
         Part(
             name="wheels",

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import json
 import subprocess
+from collections.abc import Mapping
+from typing import Any
 
-from agent.toolkit.errors import QuorateError
+from agent.toolkit.errors import ConfigurationError, QuorateError
 from agent.toolkit.text import clean
 
 TIMEOUT_S = 60.0
@@ -40,9 +43,18 @@ def run_compose(options: tuple[str, ...], *arguments: str, stdin: str = "", time
     return run_docker("compose", *options, *arguments, stdin=stdin, timeout_s=timeout_s)
 
 
-def is_compose_available() -> bool:
+def read_config(options: tuple[str, ...], *arguments: str, services: Mapping[str, object] | None = None) -> dict[str, Any]:
+    """Return a project as Compose resolves it. `services` takes the place of its files. Raises DockerError."""
+    stdin = "" if services is None else json.dumps({"name": "quorate", "services": services}, ensure_ascii=False)
+    text = run_compose((*options, *(("-f", "-") if stdin else ())), "config", "--format", "json", *arguments, stdin=stdin)
+    project: dict[str, Any] = json.loads(text.replace("$$", "$"))  # Compose prints each $ as $$
+    return project
+
+
+def require_compose() -> None:
+    """Raise ConfigurationError unless Compose is installed."""
     try:
         run_docker("compose", "version")
-    except DockerError:
-        return False
-    return True
+    except DockerError as error:
+        advice = "install Docker's Compose plugin, or run this command on the stack's host"
+        raise ConfigurationError((f"`docker compose` is needed to read a Compose file, but does not run ({error}); {advice}",)) from None

@@ -11,16 +11,15 @@ import os
 import shlex
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property
 from pathlib import Path
 
 from agent.configuration.loader import read_text
-from agent.setup import variables
-from agent.setup.compose.command import run_docker
+from agent.setup.compose.command import DockerError, read_config, run_docker
+from agent.setup.compose.interpolation import escape
 from agent.setup.compose.override import SIDECAR
-from agent.setup.import_result import ImportResult
 from agent.setup.own_files import is_generated
 from agent.toolkit.errors import ConfigurationError, UsageError
-from agent.toolkit.text import clean
 
 DEFAULT_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 OVERRIDE_NAMES = ("compose.override.yml", "compose.override.yaml", "docker-compose.override.yml", "docker-compose.override.yaml")
@@ -30,7 +29,7 @@ LIST_TIMEOUT_S = 15.0
 _LABELS = ("service", "project", "project.working_dir", "project.config_files", "project.environment_file")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class ComposeFiles:
     """The user's files, in the order in which Compose merges them. An empty `name` or `env_files` stands for Compose's default."""
 
@@ -47,11 +46,24 @@ class ComposeFiles:
     def default_env_files(self) -> tuple[Path, ...]:
         return tuple(filter(Path.is_file, (self.directory / ".env",)))
 
+    @cached_property
+    def variables(self) -> dict[str, str]:
+        """The environment, and the variables that Compose reads from the environment files. Raises ConfigurationError."""
+        paths = [escape(str(file)) for file in self.env_files or self.default_env_files]
+        if not paths:
+            return dict(os.environ)
+        try:  # `config --environment` is ambiguous for a value of several lines, and Debian 13's Compose lacks it
+            reader = read_config(("--env-file", os.devnull), services={"reader": {"image": "none", "env_file": paths}})
+        except DockerError as error:
+            raise ConfigurationError((f"Compose cannot read an environment file: {error}",)) from None
+        variables = reader["services"]["reader"].get("environment", {})
+        return {name: value for name, value in variables.items() if value is not None} | dict(os.environ)
+
     @property
-    def file_variables(self) -> dict[str, str]:
-        """The variables in its environment files. Raises ConfigurationError."""
-        files = self.env_files or self.default_env_files
-        return {name: value for file in files for name, value in read_variables(file).items()}
+    def listed(self) -> tuple[Path, ...]:
+        """The files in COMPOSE_FILE."""
+        names = self.variables.get("COMPOSE_FILE", "").split(self.variables.get("COMPOSE_PATH_SEPARATOR") or os.pathsep)
+        return tuple(_absolute(self.directory / name) for name in names if name)
 
     @property
     def override(self) -> Path:
@@ -87,7 +99,7 @@ class ComposeFiles:
     def _is_found(self, files: tuple[Path, ...]) -> bool:
         """Return whether Compose needs no option to load exactly these files."""
         is_plain = not self.name and not self.env_files
-        return is_plain and not _listed_files(self.directory, ()) and _default_files(self.directory) == files
+        return is_plain and not self.listed and _default_files(self.directory) == files
 
     def _options(self, files: Sequence[Path], base: Path | None) -> tuple[str, ...]:
         def text(path: Path) -> str:
@@ -115,7 +127,7 @@ def named_files(sources: Sequence[Path], env_files: Sequence[Path] = (), name: s
 def habitual_files(named: ComposeFiles) -> ComposeFiles:
     """Return what Compose loads without `-f`: in the current directory if that includes the first named file, or else beside it."""
     for directory in (Path.cwd(), named.directory):
-        original = _users_files(_listed_files(directory, named.env_files) or _default_files(directory))
+        original = _users_files(ComposeFiles((), directory, named.env_files).listed or _default_files(directory))
         if named.main in original:
             break
     if not original:
@@ -161,24 +173,6 @@ def matches(files: ComposeFiles, running: ComposeFiles) -> bool:
 
 def is_among(file: Path, files: Iterable[Path]) -> bool:
     return os.path.realpath(file) in _real(files)
-
-
-def read_variables(path: Path) -> dict[str, str]:
-    """Return the variables of an environment file, or none if it does not exist. Raises ConfigurationError."""
-    if not path.is_file():
-        return {}
-    text = read_text(path, errors="replace")
-    try:
-        return variables.read_file(text, ImportResult())
-    except ConfigurationError as error:
-        raise ConfigurationError((f"{path}: {clean(error.problems[0], 400)}",)) from None
-
-
-def _listed_files(directory: Path, env_files: tuple[Path, ...]) -> tuple[Path, ...]:
-    """Return the files in COMPOSE_FILE, as Compose reads it in this directory."""
-    environment = ComposeFiles((), directory, env_files).file_variables | dict(os.environ)
-    names = environment.get("COMPOSE_FILE", "").split(environment.get("COMPOSE_PATH_SEPARATOR") or os.pathsep)
-    return tuple(_absolute(directory / name) for name in names if name)
 
 
 def _default_files(directory: Path) -> tuple[Path, ...]:

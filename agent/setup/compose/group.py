@@ -16,7 +16,7 @@ from pathlib import PurePosixPath
 from agent.setup import credentials, etcd_server
 from agent.setup.compose.interpolation import escape
 from agent.setup.compose.override import API_PORT, SECRETS_DIR, SIDECAR, Definition, Layout, Replace, agent_service
-from agent.setup.compose.project import Service, is_true, mapping, words
+from agent.setup.compose.project import Service, mapping
 from agent.setup.import_result import Keys, to_name
 
 NETWORK = "quorate"
@@ -234,9 +234,9 @@ def _member(adoption: Adoption, origin: Origin, layout: Layout, member: str) -> 
     service["volumes"] += (_programs(layout), f"{member}-run:{socket_dir}")
     if member != adoption.members[0]:
         service["volumes"].append(f"{member}-data:{escape(adoption.mount_target)}")
-    if tmpfs := words(original.definition.get("tmpfs")):  # the proxy must reach the socket
+    if tmpfs := original.definition.get("tmpfs"):  # the proxy must reach the socket
         service["tmpfs"] = Replace([escape(entry) for entry in tmpfs if entry.partition(":")[0].rstrip("/") not in SOCKET_DIRS])
-    if is_true(original.definition.get("read_only")):
+    if original.definition.get("read_only"):
         service["volumes"].append({"type": "tmpfs", "target": SECRETS_DIR})
     if "build" in original.definition and "image" in original.definition:  # several builds of one name conflict
         service["image"] = Replace()
@@ -255,7 +255,7 @@ def _member(adoption: Adoption, origin: Origin, layout: Layout, member: str) -> 
 
 def _dependencies(original: Service) -> Definition:
     return {
-        name: {"condition": mapping(entry).get("condition", "service_started"), "required": is_true(mapping(entry).get("required", "true"))}
+        name: {"condition": mapping(entry).get("condition", "service_started"), "required": mapping(entry).get("required", True)}
         for name, entry in mapping(original.definition.get("depends_on")).items()
     }
 
@@ -264,7 +264,7 @@ def _member_variables(adoption: Adoption, original: Service) -> dict[str, str]:
     """Return what config/container/quorate-member needs to know. The members' own keys hide how the original service would start."""
     image = adoption.image
     if original.definition.get("entrypoint") is not None:
-        image = replace(image, entry_point=tuple(words(original.definition["entrypoint"])), command=())
+        image = replace(image, entry_point=tuple(original.definition["entrypoint"]), command=())
     user = str(original.definition.get("user") or image.user)
     fixed = (f"port={adoption.port}", f"config_file={adoption.config_file or adoption.data_dir + '/postgresql.conf'}")
     variables = {"PGDATA": adoption.data_dir, "QUORATE_FIXED_SETTINGS": " ".join(fixed)}

@@ -96,8 +96,6 @@ def inspect(project: Project, name: str, coordinator: str = "consul") -> Inspect
     if service is None or not is_postgres(service):
         known = ", ".join(other.name for other in project.services.values() if is_postgres(other)) or "none"
         raise UsageError(f"--failover: {name} is not a Postgres service of this project (found: {known})")
-    if not project.is_resolved:
-        raise AdoptionRefused("--failover needs `docker compose`; run it on the host of the database")
     container = Container(project.files.original_options, name, postgres_user(service))
     try:
         if not container.answers("[ -e /etc/debian_version ]"):

@@ -1,11 +1,9 @@
-"""Expands variables as Compose and shells do: $NAME, ${NAME}, ${NAME:-default} and its relatives, and $$. Pure."""
+"""Expands $NAME, ${NAME}, ${NAME:-default} and its relatives in a Dockerfile or a shell command, which Compose leaves alone. Pure."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-
-from agent.configuration.parsing.document import Tree
 
 MAX_VALUE_LENGTH = 100_000
 _REFERENCE = re.compile(r"\$(?:\$|([A-Za-z_]\w*+)|\{([A-Za-z_]\w*+)(?:(:?[-+?])((?:[^{}]|\{[^{}]*+\})*+))?\})", re.ASCII)
@@ -28,14 +26,6 @@ def interpolate(text: str, variables: Mapping[str, str]) -> str:
         return value
 
     return _REFERENCE.sub(replacement, text[:MAX_VALUE_LENGTH])[:MAX_VALUE_LENGTH]
-
-
-def interpolate_tree(tree: Tree, variables: Mapping[str, str]) -> Tree:
-    if isinstance(tree, dict):
-        return {key: interpolate_tree(value, variables) for key, value in tree.items()}
-    if isinstance(tree, list):
-        return [interpolate_tree(item, variables) for item in tree]
-    return interpolate(tree, variables) if isinstance(tree, str) else tree
 
 
 def escape(text: str) -> str:

@@ -1,32 +1,21 @@
-"""Reads a Compose project into one form, whichever syntax its files use. Compose itself resolves them if it is installed."""
+"""Reads a Compose project from `docker compose config`, which merges its files, expands variables and prints only the long syntax."""
 
 from __future__ import annotations
 
 import contextlib
-import os
 import re
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
+from typing import Any
 
 from agent.configuration.loader import read_text
 from agent.configuration.parsing.document import Tree, UnreadableDocument, read_foreign_document
 from agent.setup.build_contexts import Build
-from agent.setup.compose.command import DockerError, is_compose_available, run_compose
+from agent.setup.compose.command import DockerError, read_config, require_compose
 from agent.setup.compose.dockerfile import BuiltImage, parse_dockerfile
-from agent.setup.compose.files import (
-    ComposeFiles,
-    habitual_files,
-    is_among,
-    matches,
-    named_files,
-    read_variables,
-    running_files,
-    select_files,
-)
-from agent.setup.compose.interpolation import interpolate_tree
-from agent.setup.compose.merging import merge
+from agent.setup.compose.files import ComposeFiles, habitual_files, is_among, matches, named_files, running_files, select_files
 from agent.setup.import_result import Remark
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.security.masking import remember, secrets_in_variables
@@ -34,8 +23,8 @@ from agent.toolkit.security.masking import remember, secrets_in_variables
 MAX_SERVICES = 200
 MAX_MOUNTED_FILES = 20
 _TAG = re.compile(r"(?<=[:-] )!(?:reset|override)\b")
-_PORT = re.compile(r"(?:.*:)?([0-9]{1,5})(?:-[0-9]+)?(?:/tcp)?")
-_PUBLISHED_PORT = re.compile(r"(?:.*:)?([0-9]{1,5}):[^:]+")
+_BUILD_PATHS = ("context", "dockerfile", "additional_contexts")
+_EXPOSED_PORT = re.compile(r"([0-9]{1,5})(?:-[0-9]+)?(?:/tcp)?")
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,10 +41,10 @@ class Mount:
 
 @dataclass(frozen=True, slots=True)
 class Service:
-    """One service. `definition` has its keys as they are in the file."""
+    """One service. `definition` has its keys as Compose prints them."""
 
     name: str
-    definition: Mapping[str, Tree]
+    definition: Mapping[str, Any]
     image: str
     """The image that it runs or, if that is built, the one that its Dockerfile builds on."""
     command: tuple[str, ...]
@@ -115,8 +104,6 @@ class Project:
     files: ComposeFiles
     services: Mapping[str, Service]
     volumes: Mapping[str, Tree]
-    is_resolved: bool
-    """Compose has resolved the file."""
     remarks: list[Remark] = field(default_factory=list)
     mismatch: str = ""
     """Says how the containers were started, if that differs from `files`."""
@@ -126,46 +113,40 @@ class Project:
 
 def read_project(sources: Sequence[Path], env_files: Sequence[Path] = (), name: str = "") -> Project:
     """Read the project to which these Compose files belong. Raises QuorateError."""
-    is_resolved = is_compose_available()
+    require_compose()
     named = named_files(sources, env_files, name)
     habitual = habitual_files(named)
     remarks: list[Remark] = []
     running = None
     try:
-        running = running_files(named) if is_resolved else None
+        running = running_files(named)
     except DockerError as error:
         remarks.append(Remark("docker ps", f"cannot find out with which files the stack was started: {error}", is_warning=True))
     files = select_files(named, habitual, running)
     remarks += _omitted_files(files, habitual)
-    environment = files.file_variables | dict(os.environ)
-    remember(files.directory, secrets_in_variables(environment))
-    tree = resolve(files) if is_resolved else _merged(files, environment, remarks)
-    remarks += _inactive_services(files, tree) if is_resolved else _unresolved_parts(files, tree)
-    definitions = mapping(tree.get("services"))
+    remember(files.directory, secrets_in_variables(files.variables))
+    tree = resolve(files)
+    definitions = tree.get("services") or {}
     if not 0 < len(definitions) <= MAX_SERVICES:
         raise ConfigurationError((f"{files.main}: expected 1 to {MAX_SERVICES} services under `services`",))
-    services = {
-        service: _service(service, mapping(definition), mapping(tree.get("configs")), files.directory, environment)
-        for service, definition in definitions.items()
-        if is_resolved or not mapping(definition).get("profiles")
-    }
+    services = {key: _service(key, definition, tree.get("configs", {})) for key, definition in definitions.items()}
     remember(files, (secret for service in services.values() for secret in secrets_in_variables(service.environment)), services)
-    name = files.name or str(environment.get("COMPOSE_PROJECT_NAME") or tree.get("name") or files.directory.name)
-    name = re.sub(r"[^a-z0-9_-]", "", name.lower()).lstrip("_-") or "default"
-    if running is not None and not named.name and resolve(replace(files, name="")).get("name") == name:
+    inactive = [(key, mapping(keys)) for file in files.original for key, keys in _declared_services(file).items() if key not in services]
+    sentence = "not monitored, because its profile is not active; to include it, set COMPOSE_PROFILES"
+    remarks += (Remark(key, sentence) for key in dict(inactive))
+    builds = tuple(dict.fromkeys(_builds([*definitions.values(), *_resolved_builds(files, [keys.get("build") for _, keys in inactive])])))
+    if running is not None and not named.name and resolve(replace(files, name="")).get("name") == tree["name"]:
         files = replace(files, name="")
     mismatch = "" if running is None or matches(files, running) else f"the stack was started with `{running.original_command_text}`"
-    builds = tuple(dict.fromkeys(_builds(files, definitions, environment)))
-    return Project(name, files, services, mapping(tree.get("volumes")), is_resolved, remarks, mismatch, builds)
+    return Project(tree["name"], files, services, mapping(tree.get("volumes")), remarks, mismatch, builds)
 
 
-def resolve(files: ComposeFiles, *options: str) -> dict[str, Tree]:
+def resolve(files: ComposeFiles, *options: str) -> dict[str, Any]:
     """Return the user's files as Compose resolves them. Raises ConfigurationError."""
     try:
-        text = run_compose(files.original_options, "config", *options)
+        return read_config(files.original_options, *options)
     except DockerError as error:
         raise ConfigurationError((f"`{files.original_command_text} config` fails in {files.directory}: {error}",)) from None
-    return mapping(interpolate_tree(_parse(files.main, text), {}))  # Compose prints each $ as $$
 
 
 def defining_file(files: ComposeFiles, service: str) -> Path:
@@ -173,27 +154,10 @@ def defining_file(files: ComposeFiles, service: str) -> Path:
     return next((file for file in files.original if service in _declared_services(file)), files.main)
 
 
-def _merged(files: ComposeFiles, environment: Mapping[str, str], remarks: list[Remark]) -> dict[str, Tree]:
-    tree: Tree = {}
-    for file in files.original:
-        text = read_text(file)
-        if file != files.main and _TAG.search(text):
-            remarks.append(Remark(file.name, "ignored, because its tags need `docker compose`, which is not installed", is_warning=True))
-        else:
-            tree = merge(tree, interpolate_tree(_parse(file, text), environment))
-    return mapping(tree)
-
-
-def _parse(path: Path, text: str) -> dict[str, Tree]:
-    try:
-        return read_foreign_document(text)
-    except UnreadableDocument as error:
-        raise ConfigurationError((f"{path}: line {error.line}: {error.sentence}",)) from None
-
-
 def _declared_services(file: Path) -> dict[str, Tree]:
-    with contextlib.suppress(ConfigurationError):
-        return mapping(_parse(file, _TAG.sub("", read_text(file))).get("services"))
+    """Return the services as they are written. Compose says neither which file has a service, nor what an inactive one builds."""
+    with contextlib.suppress(ConfigurationError, UnreadableDocument):
+        return mapping(read_foreign_document(_TAG.sub("", read_text(file))).get("services"))
     return {}
 
 
@@ -204,85 +168,56 @@ def _omitted_files(files: ComposeFiles, habitual: ComposeFiles) -> Iterator[Rema
             yield Remark(file.name, "not read, although Compose loads it by default; if the stack uses it, add --from", is_warning=True)
 
 
-def _inactive_services(files: ComposeFiles, resolved: Mapping[str, Tree]) -> Iterator[Remark]:
-    for name in dict.fromkeys(name for file in files.original for name in _declared_services(file)):
-        if name not in mapping(resolved.get("services")):
-            yield Remark(name, "not monitored, because its profile is not active; to include it, set COMPOSE_PROFILES")
-
-
-def _unresolved_parts(files: ComposeFiles, tree: Mapping[str, Tree]) -> Iterator[Remark]:
-    sentence = "ignored, because `docker compose` is not installed here"
-    if "include" in tree:
-        yield Remark("include", sentence, is_warning=True)
-    for name, definition in mapping(tree.get("services")).items():
-        if "extends" in mapping(definition):
-            yield Remark(f"{name}.extends", sentence, is_warning=True)
-        for entry in _items(mapping(definition).get("env_file")):
-            if isinstance(entry, str) and not (files.directory / entry).is_file():
-                yield Remark(f"{name}.env_file", f"{entry} does not exist", is_warning=True)
-        if mapping(definition).get("profiles"):
-            yield Remark(name, "not monitored, because it belongs to a profile")
-
-
-def _service(
-    name: str, definition: Mapping[str, Tree], configs: Mapping[str, Tree], directory: Path, inherited: Mapping[str, str]
-) -> Service:
-    environment: dict[str, str] = {}
-    for entry in _items(definition.get("env_file")):
-        environment |= read_variables(directory / str(mapping(entry).get("path", entry)))
-    deploy = mapping(definition.get("deploy"))
-    replicas = str(deploy.get("replicas") or definition.get("scale") or "1")
-    ports = [*_items(definition.get("ports")), *_items(definition.get("expose"))]
-    networks = definition.get("networks") or ["default"]
-    config_files = _references(definition.get("configs"), "/")
-    config_mounts = (
-        Mount(str(directory / str(file)), PurePosixPath(path))
-        for path, config in config_files.items()
-        if (file := mapping(configs.get(config)).get("file"))
-    )
-    volumes = {mount.target: mount for entry in _items(definition.get("volumes")) if (mount := _mount(entry, directory))}
-    built = _built_image(definition.get("build"), directory, inherited)
-    entrypoint = words(definition.get("entrypoint"))
-    command = words(definition.get("command")) or (() if entrypoint else built.command)
+def _service(name: str, definition: dict[str, Any], configs: dict[str, Any]) -> Service:
+    deploy = definition.get("deploy", {})
+    ports = definition.get("ports", ())
+    exposed = (int(match[1]) for port in definition.get("expose", ()) if (match := _EXPOSED_PORT.fullmatch(port)))
+    config_files = {path: configs[config] for path, config in _references(definition.get("configs", ()), "/").items()}
+    built = _built_image(definition.get("build"))
+    entrypoint = definition.get("entrypoint")
+    command = definition.get("command") or (() if entrypoint else built.command)
     return Service(
         name=name,
         definition=definition,
-        image=built.base or str(definition.get("image") or ""),
+        image=built.base or definition.get("image", ""),
         command=(*(entrypoint or built.entrypoint), *command),
-        environment=environment | _assignments(definition.get("environment"), inherited),
-        labels=_assignments(deploy.get("labels"), {}) | _assignments(definition.get("labels"), {}),
-        ports=tuple(dict.fromkeys(filter(None, map(_container_port, ports)))),
-        published_ports=tuple(filter(None, map(_published_port, ports))),
-        healthcheck=_healthcheck(mapping(definition.get("healthcheck"))),
-        networks=() if definition.get("network_mode") else tuple(map(str, networks if isinstance(networks, dict) else _items(networks))),
-        replicas=int(replicas) if re.fullmatch("[0-9]{1,4}", replicas) else 1,
-        mounts=(*volumes.values(), *config_mounts),
-        inline_files=dict(built.files)
-        | {path: str(mapping(configs.get(config)).get("content") or "") for path, config in config_files.items()},
-        secrets=_references(definition.get("secrets"), "/run/secrets"),
+        environment=_set_values(definition.get("environment", {})),
+        labels=deploy.get("labels", {}) | definition.get("labels", {}),
+        ports=tuple(dict.fromkeys((*(port["target"] for port in ports if port.get("protocol", "tcp") == "tcp"), *exposed))),
+        published_ports=tuple(int(port["published"]) for port in ports if str(port.get("published")).isdecimal()),
+        healthcheck=_healthcheck(definition.get("healthcheck", {})),
+        networks=tuple(definition.get("networks", ())),
+        replicas=deploy.get("replicas", definition.get("scale", 1)),
+        mounts=(
+            *(Mount(volume.get("source", ""), PurePosixPath(volume["target"])) for volume in definition.get("volumes", ())),
+            *(Mount(config["file"], PurePosixPath(path)) for path, config in config_files.items() if config.get("file")),
+        ),
+        inline_files={**built.files, **{path: config.get("content", "") for path, config in config_files.items()}},
+        secrets=_references(definition.get("secrets", ()), "/run/secrets"),
     )
 
 
-def _builds(files: ComposeFiles, definitions: Mapping[str, Tree], environment: Mapping[str, str]) -> Iterator[Build]:
-    """Yield each context of each service. Compose omits the services of inactive profiles, so those are read from the files."""
-    builds = [mapping(definition).get("build") for definition in definitions.values()]
-    for file in files.original:
-        inactive = (definition for name, definition in _declared_services(file).items() if name not in definitions)
-        builds += (interpolate_tree(mapping(definition).get("build"), environment) for definition in inactive)
-    for build in filter(None, builds):
-        options = {"context": build} if isinstance(build, str) else mapping(build)
-        paths = (str(options.get("context") or "."), *_assignments(options.get("additional_contexts"), {}).values())
-        contexts = [files.directory / os.path.expanduser(path) for path in paths]  # noqa: PTH111 - as in `_mount`
-        yield from (Build(context, contexts[0] / str(options.get("dockerfile") or "Dockerfile")) for context in contexts)
+def _resolved_builds(files: ComposeFiles, builds: Sequence[Tree]) -> list[dict[str, Any]]:
+    """Have Compose resolve the paths of these builds. Activating their profiles instead would fail if an `env_file` is missing."""
+    paths = ({key: build[key] for key in _BUILD_PATHS if key in build} if isinstance(build, dict) else build for build in builds)
+    services = {f"s{number}": {"build": build or "."} for number, build in enumerate(paths) if build is not None}
+    options = ("--project-directory", str(files.directory), *(f"--env-file={file}" for file in files.env_files))
+    return [*read_config(options, "--no-consistency", services=services)["services"].values()] if services else []
 
 
-def _built_image(build: Tree, directory: Path, inherited: Mapping[str, str]) -> BuiltImage:
-    options = {"context": build} if isinstance(build, str) else mapping(build)
-    context = directory / str(options.get("context") or ".")
+def _builds(definitions: Sequence[dict[str, Any]]) -> Iterator[Build]:
+    """Yield each context of each service."""
+    for build in filter(None, (definition.get("build") for definition in definitions)):
+        dockerfile = Path(build["context"], build.get("dockerfile", "Dockerfile"))
+        yield from (Build(Path(path), dockerfile) for path in (build["context"], *build.get("additional_contexts", {}).values()))
+
+
+def _built_image(build: dict[str, Any] | None) -> BuiltImage:
     with contextlib.suppress(ConfigurationError, ValueError):
-        if options:
-            text = options.get("dockerfile_inline") or read_text(context / str(options.get("dockerfile") or "Dockerfile"), errors="replace")
-            return parse_dockerfile(str(text), context, _assignments(options.get("args"), inherited), str(options.get("target") or ""))
+        if build:
+            context = Path(build["context"])
+            text = build.get("dockerfile_inline") or read_text(context / build.get("dockerfile", "Dockerfile"), errors="replace")
+            return parse_dockerfile(text, context, _set_values(build.get("args", {})), build.get("target", ""))
     return BuiltImage()
 
 
@@ -291,70 +226,19 @@ def mapping(value: Tree) -> dict[str, Tree]:
     return value if isinstance(value, dict) else {}
 
 
-def _items(value: Tree) -> list[Tree]:
-    if isinstance(value, list):
-        return value
-    return [] if value is None else [value]
+def _set_values(variables: Mapping[str, str | None]) -> dict[str, str]:
+    return {name: value for name, value in variables.items() if value is not None}
 
 
-def is_true(value: Tree) -> bool:
-    return str(value).lower() == "true"
-
-
-def words(value: Tree) -> list[str]:
-    """Return the words of a command, which may be a list or a line."""
-    if not isinstance(value, str):
-        return [str(word or "") for word in _items(value)]
-    try:
-        return shlex.split(value)
-    except ValueError:
-        return value.split()
-
-
-def _assignments(value: Tree, inherited: Mapping[str, str]) -> dict[str, str]:
-    """Return the entries of a mapping, or of a list of NAME=VALUE. A name without a value gets the inherited one."""
-    if isinstance(value, dict):
-        return {name: inherited.get(name, "") if text is None else str(text) for name, text in value.items()}
-    entries = (str(entry).partition("=") for entry in _items(value))
-    return {name: text if separator else inherited.get(name, "") for name, separator, text in entries}
-
-
-def _references(value: Tree, directory: str) -> dict[str, str]:
+def _references(entries: Sequence[Mapping[str, str]], directory: str) -> dict[str, str]:
     """Return the names of a service's secrets or configs, by their paths in the container."""
-    references = {}
-    for entry in _items(value):
-        name = str(mapping(entry).get("source", entry))
-        references[str(PurePosixPath(directory, str(mapping(entry).get("target") or name)))] = name
-    return references
+    return {str(PurePosixPath(directory, entry.get("target") or entry["source"])): entry["source"] for entry in entries}
 
 
-def _container_port(entry: Tree) -> int | None:
-    if isinstance(entry, dict):
-        entry = f"{entry.get('target')}/{entry.get('protocol') or 'tcp'}"
-    match = _PORT.fullmatch(str(entry))
-    return int(match[1]) if match and int(match[1]) < 65536 else None
-
-
-def _published_port(entry: Tree) -> int | None:
-    match = _PUBLISHED_PORT.fullmatch(f"{entry.get('published')}:0" if isinstance(entry, dict) else str(entry))
-    return int(match[1]) if match else None
-
-
-def _healthcheck(healthcheck: Mapping[str, Tree]) -> str:
-    words = [str(word) for word in _items(healthcheck.get("test"))]
-    if str(healthcheck.get("disable")).lower() == "true" or words == ["NONE"]:
+def _healthcheck(healthcheck: Mapping[str, Any]) -> str:
+    words = healthcheck.get("test", [])
+    if healthcheck.get("disable") or words == ["NONE"]:
         return ""
     if healthcheck and not words:
         return "the image's own"
-    return shlex.join(words[1:]) if words[:1] == ["CMD"] else " ".join(word for word in words if word != "CMD-SHELL")
-
-
-def _mount(entry: Tree, directory: Path) -> Mount:
-    if isinstance(entry, dict):
-        source = str(entry.get("source") or "")
-        target = str(entry.get("target"))
-    else:
-        source, target, *_ = str(entry).split(":") if ":" in str(entry) else ("", str(entry))
-    if source.startswith((".", "~")):
-        source = os.path.normpath(directory / os.path.expanduser(source))  # noqa: PTH111 - pathlib raises an error for an unknown user
-    return Mount(source, PurePosixPath(target))
+    return shlex.join(words[1:]) if words[:1] == ["CMD"] else " ".join(words[1:])

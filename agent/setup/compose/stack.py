@@ -242,14 +242,13 @@ def _override(project: Project, draft: StackDraft, output: Path, files: StackFil
         rehearsal = group.rehearsal_services(adoption, origin, layout, sidecar)
         files.rehearsal = render_override({"services": rehearsal, "volumes": {layout.programs: {}}})
     text = render_override(sections)
-    if project.is_resolved:
-        _validate_override(project, text)
+    _validate_override(project, text)
     return text
 
 
 def _origin(project: Project, adoption: Adoption) -> group.Origin:
     mount = original_mount(project, adoption)
-    if project.is_resolved and (obstacle := inheritance_obstacle(project, project.services[adoption.service])):
+    if obstacle := inheritance_obstacle(project, project.services[adoption.service]):
         raise ConfigurationError((f"the members would differ from {adoption.service}, because {obstacle}. Nothing was written",))
     file = os.path.relpath(defining_file(project.files, adoption.service), project.files.directory)
     source = _relative(project, Path(mount.source)) if mount.is_bind else mount.source
@@ -274,7 +273,7 @@ def _docker_socket(project: Project) -> str:
     """Return the socket that the project itself mounts, or else that of the Docker CLI."""
     mounts = (mount for service in project.services.values() for mount in service.mounts)
     host = os.environ.get("DOCKER_HOST", "")
-    if not host and project.is_resolved:
+    if not host:
         with contextlib.suppress(DockerError):
             host = run_docker("context", "inspect", "--format", "{{.Endpoints.docker.Host}}").strip()
         host = host if host.startswith("unix:///run/user/") else ""  # rootless; Docker Desktop's socket cannot be mounted

@@ -102,14 +102,14 @@ def assert_only_the_sidecar_is_added(own_options: str, arguments: str, capsys: p
     [
         ({}, {}, "", "--from compose.yaml"),
         ({".env": "COMPOSE_FILE=compose.yaml:prod.yaml"}, {}, "", "--from compose.yaml"),
-        ({".env": "COMPOSE_PATH_SEPARATOR=;\nCOMPOSE_FILE='compose.yaml;prod.yaml'"}, {}, "", "--from prod.yaml"),
+        ({".env": "COMPOSE_PATH_SEPARATOR=;\nCOMPOSE_FILE='compose.yaml;prod.yaml'"}, {}, "", "--from compose:prod.yaml"),
         ({"compose.override.yaml": DEVELOPMENT}, {"COMPOSE_FILE": "compose.yaml:prod.yaml"}, "", "--from compose.yaml"),
         ({"compose.override.yml": PRODUCTION}, {}, "", "--from compose.override.yml"),
         ({"compose.override.yaml": DEVELOPMENT}, {}, "-f compose.yaml -f prod.yaml", "--from compose.yaml --from prod.yaml"),
         ({"n.yaml": "networks: {default: {name: own}}"}, {}, "-f compose.yaml -f n.yaml", "--from compose.yaml --from n.yaml"),
         ({}, {}, "-p live --env-file prod.env", "--from compose.yaml --project-name live --env-file prod.env"),
         ({"all.env": "TAG=3\nCOMPOSE_FILE=compose.yaml:prod.yaml"}, {"COMPOSE_ENV_FILES": "all.env"}, "", "--from compose.yaml"),
-        ({".env": "TAG=4\nCOMPOSE_FILE=d/a.yaml:prod.yaml", "d/a.yaml": BASE, "d/.env": "TAG=5"}, {}, "", "--from d/a.yaml"),
+        ({".env": "TAG=4\nCOMPOSE_FILE=d/a.yaml:prod.yaml", "d/a.yaml": BASE, "d/.env": "TAG=5"}, {}, "", "--from compose:d/a.yaml"),
     ],
 )
 def test_printed_command_changes_no_service(

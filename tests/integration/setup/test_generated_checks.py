@@ -101,6 +101,7 @@ def test_generated_checks_detect_postgres_failures(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("image", "failure"), [("postgres", ("degraded", "replication_broken")), ("bitnami/postgresql", ("unhealthy", "unexpected_content"))]
 )
+@pytest.mark.usefixtures("compose")
 def test_check_of_a_stacks_own_standby_detects_that_replication_has_stopped(tmp_path: Path, image: str, failure: tuple[str, str]) -> None:
     with contextlib.ExitStack() as stack:
         primary = stack.enter_context(new_server(oldest_and_newest()[-1]))

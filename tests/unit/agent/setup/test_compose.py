@@ -1,4 +1,4 @@
-"""`quorate init --from compose.yaml` without Docker: the checks that it chooses, and the files that it writes."""
+"""`quorate init --from compose.yaml` with Compose, but no Docker Engine: the checks that it chooses, and the files that it writes."""
 
 import json
 import shutil
@@ -16,11 +16,7 @@ from agent.setup.compose.project import read_project
 from agent.toolkit.errors import ConfigurationError
 
 STACK = Path(__file__).parents[3] / "lab/installation/containers/stack/compose.yaml"
-
-
-@pytest.fixture(autouse=True)
-def without_docker(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("PATH", str(tmp_path))
+pytestmark = pytest.mark.usefixtures("compose")
 
 
 def init(file: Path) -> None:
@@ -61,14 +57,14 @@ def init(file: Path) -> None:
 )
 def test_protocol_is_used_only_if_the_file_proves_how_to_speak_it(tmp_path: Path, service: dict, expected: str) -> None:
     (tmp_path / ".env").write_text("POSTGRES_PASSWORD=inherited\n")
-    (tmp_path / "compose.yaml").write_text("services:\n  one: " + json.dumps(service))
+    (tmp_path / "compose.yaml").write_text(json.dumps({"services": {"one": service}, "secrets": {"a": {"file": ".env"}}}))
     check = draft_checks(read_project([tmp_path / "compose.yaml"])).checks["one"]
     kind, _, port = expected.partition(" ")
     assert check["type"] == kind
     assert port in json.dumps(check)
 
 
-def test_variables_expand_as_in_compose() -> None:
+def test_variables_of_a_dockerfile_or_a_script_are_expanded() -> None:
     text = "$A ${A} ${EMPTY:-d} ${EMPTY-d}|${NONE:-${A}} ${A:+x}${NONE:+x} $$A ${NONE}."
     assert interpolate(text, {"A": "a", "EMPTY": ""}) == "a a d |a x $A ."
 
@@ -100,12 +96,12 @@ def test_users_own_override_file_is_left_alone(tmp_path: Path) -> None:
 
 def test_invalid_file_writes_nothing(tmp_path: Path) -> None:
     (tmp_path / "compose.yaml").write_text("services:\n  web: {image: a\n")
-    with pytest.raises(ConfigurationError, match=r"compose\.yaml: line \d"):
+    with pytest.raises(ConfigurationError, match=r"compose\.yaml config` fails in .*line \d"):
         init(tmp_path / "compose.yaml")
     assert [path.name for path in tmp_path.iterdir()] == ["compose.yaml"]
 
 
-def test_files_of_compose_file_are_merged_without_compose(tmp_path: Path) -> None:
+def test_files_of_compose_file_are_merged(tmp_path: Path) -> None:
     base = {"image": "postgres", "environment": ["POSTGRES_USER=shop", "PGPORT=1"], "command": ["sleep", "1"]}
     production = {"environment": {"PGPORT": "5433", "POSTGRES_PASSWORD": "x"}, "command": ["postgres"]}
     (tmp_path / "compose.yaml").write_text("services:\n  db: " + json.dumps(base))
@@ -116,8 +112,41 @@ def test_files_of_compose_file_are_merged_without_compose(tmp_path: Path) -> Non
     assert project.files.command_text == "docker compose -f compose.yaml -f prod.yaml -f compose.quorate.yaml"
 
 
+@pytest.mark.parametrize(
+    "variables",
+    [
+        "password: it$$s\nport: 5433\n",
+        "A=it$$s\nB=5433\npassword=$A\nport=$B\n",
+        "\ufeffpassword='it$s'\r\nexport port=5433 # ours\r\nTITLE='Bob\\'s shop'\r\nKEY=\"a\nCOMPOSE_FILE=b\"\r\n",
+    ],
+    ids=["colons", "references", "quotes"],
+)
+def test_environment_file_is_read_as_compose_reads_it(tmp_path: Path, variables: str) -> None:
+    service = {"image": "postgres", "environment": {"POSTGRES_PASSWORD": "${password}", "PGPORT": "${port:-5432}"}}
+    checks = checks_of(tmp_path, {"db": service}, {".env": variables})
+    assert checks["db"]["dsn"] == "host=db port=5433 user=postgres dbname=postgres"
+    assert (tmp_path / "quorate/secrets/db.service.password").read_text() == "it$s\n"
+
+
+@pytest.mark.parametrize(("keys", "replicas"), [({}, 1), ({"scale": 0}, 0), ({"deploy": {"replicas": 0}}, 0), ({"scale": 3}, 3)])
+def test_number_of_replicas_is_read(tmp_path: Path, keys: dict, replicas: int) -> None:
+    (tmp_path / "compose.yaml").write_text(json.dumps({"services": {"one": {"image": "a", **keys}}}))
+    assert read_project([tmp_path / "compose.yaml"]).services["one"].replicas == replicas
+
+
+def test_without_compose_nothing_is_written(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture) -> None:
+    monkeypatch.setenv("PATH", str(tmp_path))
+    assert run(["init", "--from", shutil.copy(STACK, str(tmp_path))]) == 78
+    (line,) = capsys.readouterr().err.splitlines()
+    assert line.startswith("`docker compose` is needed to read a Compose file")
+    assert [path.name for path in tmp_path.iterdir()] == ["compose.yaml"]
+
+
 def checks_of(directory: Path, services: dict, files: dict[str, str], volumes: dict | None = None) -> dict:
-    for name, text in {**files, "compose.yaml": json.dumps({"services": services, "volumes": volumes or {}})}.items():
+    for name, text in {
+        **files,
+        "compose.yaml": json.dumps({"services": services, "volumes": volumes or {}, "networks": {"other": {}}}),
+    }.items():
         (directory / name).parent.mkdir(exist_ok=True)
         (directory / name).write_text(text)
     init(directory / "compose.yaml")
@@ -154,7 +183,7 @@ def test_each_https_host_gets_a_certificate_check_that_expects_trust_only_from_a
     }
     labels = ["traefik.http.routers.d.rule=Host(`d.test`, `a.test`, `d.localhost`)", "traefik.http.routers.d.tls.certresolver=Staging"]
     files = {"Dockerfile": "FROM traefik:3.4\nCOPY ./proxy.yml /etc/traefik/traefik.yml\n", "proxy.yml": json.dumps(settings)}
-    checks = checks_of(tmp_path, {"proxy": {"build": "."}, "app": {"image": "shop", "labels": labels}}, files)
+    checks = checks_of(tmp_path, {"proxy": {"build": "."}, "web": {"image": "shop", "labels": labels}}, files)
     certificates = {check["names"][0]: (check["address"], check.get("verify", True)) for check in checks.values() if check["type"] == "tls"}
     assert certificates == {f"{name}.test": ("proxy:443", name in "ab") for name in "abcd"}
     assert [checks[f"{name}-route"]["url"] for name in "abd"] == ["https://proxy:443/"] * 3
@@ -173,8 +202,8 @@ def test_route_is_requested_through_each_traefik_that_serves_it(tmp_path: Path, 
         "second": proxy("--providers.docker.exposedByDefault=false", "--entrypoints.office.address=:8443"),
         "public": proxy("--providers.docker.constraints=Label(`zone`, `public`) && !(Label(`a`, `b`) || LabelRegex(`zone`, `^x`))"),
         "old": proxy("--providers.docker.constraints=Tag(`web`)"),
-        "files": proxy("--providers.file.filename=/routes.yml") | {"volumes": ["./routes.yml:/routes.yml"]},
-        "apart": proxy("--providers.docker", network="other"),
+        "static": proxy("--providers.file.filename=/routes.yml") | {"volumes": ["./routes.yml:/routes.yml"]},
+        "unlinked": proxy("--providers.docker", network="other"),
         "shop": app("shop", "secure", "traefik.enable=true", "zone=public"),
         "admin": app("admin", "office", "traefik.enable=true"),
         "blog": app("blog", "secure"),
@@ -186,7 +215,7 @@ def test_route_is_requested_through_each_traefik_that_serves_it(tmp_path: Path, 
         "shop-route-second": ("https://second:443/", ["second", "shop"]),
         "admin-route-second": ("https://second:8443/", ["second", "admin"]),
         "shop-route-public": ("https://public:443/", ["public", "shop"]),
-        "docs-route-files": ("https://files:443/", ["files"]),
+        "docs-route-static": ("https://static:443/", ["static"]),
     }
     assert {name: (check["address"], check.get("verify", True)) for name, check in checks.items() if name.startswith("shop-test")} == {
         "shop-test-certificate": ("first:443", True),
@@ -195,11 +224,11 @@ def test_route_is_requested_through_each_traefik_that_serves_it(tmp_path: Path, 
     }
     remarks = capsys.readouterr().err.splitlines()
     assert [line.partition(" through ")[2] for line in remarks if line.startswith("blog: its routes")] == [
-        "second, which requires the label traefik.enable=true",
-        "public, whose constraints exclude it",
         "old, whose constraints were not understood",
-        "files, which has no Docker provider",
-        "apart, which is not on its network",
+        "public, whose constraints exclude it",
+        "second, which requires the label traefik.enable=true",
+        "static, which has no Docker provider",
+        "unlinked, which is not on its network",
     ]
     assert "admin: the router admin is not checked through first, where its entry point was not found" in remarks
 
@@ -216,7 +245,7 @@ def test_each_file_system_of_a_database_is_checked(tmp_path: Path) -> None:
     paths = {name: check["path"] for name, check in checks.items() if check["type"] == "storage"}
     assert paths == {"docker-disk": "/var/lib/quorate", "orders-disk": "/mnt/orders", "documents-disk": "/mnt/documents"}
     volumes = yaml.safe_load((tmp_path / "compose.override.yaml").read_text())["services"]["quorate"]["volumes"]
-    assert volumes[-2:] == ["nfs:/mnt/orders:ro", "./documents:/mnt/documents:ro"]
+    assert volumes[-2:] == ["./documents:/mnt/documents:ro", "nfs:/mnt/orders:ro"]
 
 
 def test_socket_is_mounted_only_on_request_or_for_a_service_without_another_check(tmp_path: Path, capsys: pytest.CaptureFixture) -> None:
@@ -241,7 +270,7 @@ def test_socket_is_mounted_only_on_request_or_for_a_service_without_another_chec
     )
     warning = "warning: the sidecar mounts Docker's socket, and can therefore control this host. These checks need it: "
     assert outcome() == ({}, False, [remark])
-    added = {"cache-containers": None, "web-containers": ["web"], "orders-containers": ["orders"]}
+    added = {"cache-containers": None, "orders-containers": ["orders"], "web-containers": ["web"]}
     assert outcome("--docker-socket") == outcome() == (added, True, [warning + ", ".join(added)])
     shutil.rmtree(tmp_path / "quorate")
     services["worker"] = {"image": "shop", "restart": "always"}

@@ -25,13 +25,13 @@ services:
 """,
 }
 STACK = "--from compose.yaml"
+pytestmark = pytest.mark.usefixtures("compose")
 HOSTS = "--from patroni.yml --yes --member pg2=192.0.2.12 --witness w=192.0.2.13 --output quorate.yaml"
 
 
 @pytest.fixture(autouse=True)
 def repository(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setenv("PATH", str(tmp_path))  # without Docker
     for name, text in FILES.items():
         Path(name).write_text(text)
 
@@ -74,6 +74,7 @@ def secrets_in_context(ignore_file: str) -> list[str]:
         ("build: .", {".dockerignore": "\ufeff/quorate/secrets\r\n  !**/*.token\r\n"}),
         ("build: .", {".dockerignore": "*\n!quorate\n"}),
         ("build: ., profiles: [tools]", {}),
+        ("build: '${UNSET_HERE:-.}', profiles: [tools], env_file: absent.env", {}),
         ("build: {dockerfile: ci/App}", {"ci/App.dockerignore": ".env\n"}),
         ("build: {context: ci, additional_contexts: [all=.]}", {}),
         ("build: .", {".containerignore": ""}),

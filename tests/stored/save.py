@@ -267,7 +267,7 @@ class RedisStory:
             self.group.start()
             first = await self.group.wait_healthy()
             await self.group.ask(first, "MSET", "a", 1, "b", 2)
-            await asyncio.sleep(4)
+            await asyncio.sleep(25)  # a new state directory counts as lost for one takeover_wait
             await self.agents.quorate(f"switchover cache --to {next(name for name in NAMES if name != first)} --reason patching --yes")
             for step in steps:
                 await self.group.wait_healthy()

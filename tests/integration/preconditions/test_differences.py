@@ -53,7 +53,7 @@ async def test_only_a_stricter_rule_for_clients_or_a_read_only_default_is_harmfu
         options = {"node_hosts": {*map(conceal, ("192.0.2.0", "::1", "localhost"))}, "has_own_rules": True}
         assert harms(changed, plain, **options) == {"same_pg_hba": if_missing}, rule
         assert harms(plain, changed, **options) == {"same_pg_hba": if_extra}, rule
-        assert harms(replace(changed, rule_traits=()), plain) == {"same_pg_hba": False}, "an older agent"
+        assert harms(replace(changed, rule_traits=()), plain) == {"same_pg_hba": False}, "not reported"
         file.write_bytes(with_rules(before.decode(), [rule]).encode())
         assert harms(await pair.standby.read_inventory(), plain, **options) == {}
     file.write_bytes(before)
@@ -98,7 +98,7 @@ async def test_missing_ca_is_harmful_if_a_rule_verifies_clients(postgres) -> Non
     assert harms(standby, primary) == {"same_settings": False}
     key = trustme.CA().private_key_pem.bytes().decode()
     assert harms(primary, await files_of(postgres, "ssl_ca_file", f"{second}# a comment\n{key}{first}")) == {}
-    assert harms(primary, Inventory()) == harms(Inventory(), standby) == {}, "an older agent"
+    assert harms(primary, Inventory()) == harms(Inventory(), standby) == {}, "not reported"
 
 
 @pytest.mark.parametrize("version", oldest_and_newest())
@@ -125,7 +125,7 @@ async def test_renamed_redis_command_is_harmful_and_its_new_name_is_not_publishe
     assert "hunter2" not in repr(renamed)
     assert described(plain, removed) == [("the commands differ between a and b (only on a: EVAL)", "reject those commands")]
     assert harms(removed, plain) == harms(replace(plain, pending_restart=("rename-command",)), removed) == {"same_settings": False}
-    assert harms(replace(plain, disabled_commands=None), removed) == {}, "an older agent"
+    assert harms(replace(plain, disabled_commands=None), removed) == {}, "not reported"
 
 
 async def test_redis_replica_that_lacks_a_ca_is_harmful(tmp_path) -> None:

@@ -298,7 +298,6 @@ async def test_processes_behind_one_console_are_all_updated_never_paused_and_rep
 
 
 async def test_pause_of_one_process_behind_a_shared_console_is_ended(processes, nodes) -> None:
-    """An older agent paused whichever process it reached."""
     shared = endpoint(processes[0], consoles=[processes[0].address])
     for end_pause in (shared.resume, lambda: shared.update(leader(nodes, "pg2"), GUARD)):
         await shared.register.add(processes[0].address, [DATABASE])

@@ -409,7 +409,7 @@ async def test_the_history_names_only_members_as_the_cause_of_waiting_commits(ha
 async def test_data_loss_is_measured_against_the_acknowledged_position(
     harness: Harness, sync_set: tuple[str, ...] | None, beyond: int | None, lost: int | None
 ) -> None:
-    """`beyond` is how far the acknowledged position is ahead of the new primary, or None if an older agent recorded none."""
+    """`beyond` is how far the acknowledged position is ahead of the new primary, or None if none was recorded."""
     position = leading_view().service.position
     acknowledged = None if beyond is None else Acknowledged("pg1", position.timeline, position.lsn + beyond)
     takeover = take_lease(replace(OLD_LEASE, acknowledged=acknowledged), sync_set=sync_set)

@@ -66,7 +66,7 @@ def doctor(
 
     Examines the configuration, every agent and the coordinator, and changes nothing. Each finding has its consequence and its remedy. The
     exit code is 0 without findings, 1 with warnings, and 2 if a finding is critical. What is accepted, could not be tested or is only a
-    suggestion is listed, but does not count. In the directory of a Compose stack, it reports a failover group that should be converted.
+    suggestion is listed, but does not count.
 
     Example: quorate doctor --ignore async_durability
     """

@@ -146,9 +146,7 @@ def inspect_older_group(project: Project, adoption: Adoption) -> Adoption:
     except DockerError as error:
         raise AdoptionRefused(f"cannot inspect the group: {error}. Start it with `{project.files.command_text} up -d`") from None
     if not containers[0].answers("[ -e /etc/debian_version ]"):
-        raise AdoptionRefused(
-            f"the group {adoption.group} cannot be converted: {NOT_DEBIAN}. It keeps running, and --no-failover removes it"
-        )
+        raise AdoptionRefused(f"the group {adoption.group} cannot be converted: {NOT_DEBIAN}. Version 0.6.0 can remove it")
     return _joining(adoption, containers[0], facts)
 
 

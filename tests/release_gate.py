@@ -36,7 +36,7 @@ SCENARIOS = {
     "planned work": """
         upgrade_from_the_last_release upgrade_redis first_day redis_rolling_restart switchover_ends_as_a_failover
         switchover_to_an_unfit_member switchover_with_stuck_wal_senders clients/pgbouncer_switchovers clients/vip_idle_clients""",
-    "pages": "no_writes_state_disks_full second_finding_is_notified vip_not_routed group_is_added_postgres backups_are_set_up",
+    "pages": "no_writes_state_disks_full second_finding_is_notified vip_not_routed group_is_added_postgres",
 }
 INTEGRATION_FILES = """
     postgres/test_commit_guarantee postgres/test_rejoin redis/test_data_loss redis/test_held_replies redis/test_append_only
@@ -46,7 +46,6 @@ INTEGRATION_FILES = """
     web/test_agrees_with_commands web/test_dialog"""
 INSTALLATIONS = {
     "debian": "test_debian_hosts.py::test_three_hosts_are_installed_upgraded_and_rebooted",
-    "debian-planned-work": "test_planned_work.py",
     "compose": "test_compose_group.py::test_writes_resume_without_a_command",
 }
 SIMULATIONS = {

@@ -7,11 +7,12 @@ not notice such a hole when it lies at a change of timeline.
 from __future__ import annotations
 
 import bisect
-import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from itertools import islice, pairwise
 from typing import Annotated
+
+from msgspec import Meta
 
 MAX_MISSING = 1024
 """The maximum number of missing segments that are listed."""
@@ -23,7 +24,7 @@ SEGMENT_SIZES = (1 << 24, *(1 << bits for bits in range(20, 31)))
 class Backup:
     """A base backup. It is consistent once the WAL from `start_lsn` to `stop_lsn` has been replayed."""
 
-    label: Annotated[str, re.compile(r"[0-9A-Z_-]+")]
+    label: Annotated[str, Meta(pattern=r"^[0-9A-Z_-]+\Z")]
     """Restricted by a pattern, because it is read from stored jobs and passed to pgBackRest as an argument."""
     type: str
     started_wall_s: float

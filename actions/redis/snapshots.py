@@ -10,6 +10,8 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Annotated
 
+from msgspec import Meta
+
 DAY_S = 86400.0
 TAG = "quorate"
 FIRST_LINEAGE = "first"
@@ -30,7 +32,7 @@ class Snapshot:
     size_bytes: int
     memory_bytes: int
     """The server's memory usage when it wrote the file."""
-    identity: Annotated[str, re.compile(r"[0-9a-f]*")] = ""
+    identity: Annotated[str, Meta(pattern=r"^[0-9a-f]*\Z")] = ""
     """restic's ID, which differs in each repository. It is read from stored jobs, and becomes an argument of restic."""
 
     @property

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, fields
 from functools import lru_cache
+from typing import Any
 
 from agent.coordination.values import DECODE_CACHE_SIZE
 from agent.decision.lease import member_key
@@ -89,7 +90,7 @@ def _capabilities(node: str) -> dict[str, object]:
 def decode_heartbeat(node: str, value: bytes) -> Heartbeat | None:
     """Decode the heartbeat of a node. Return None if it is not valid."""
     try:
-        stored = loads(dict[str, object], value)
+        stored: dict[str, Any] = loads(dict, value)
         extras = from_json(_Extras, stored)
         published = {field.name: stored[key] for field, key in _PUBLISHED if key in stored}
         vips = [{"name": vip.name, "present": vip.present, "conflicting_mac": vip.rival, "sentence": vip.sentence} for vip in extras.routes]

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import ClassVar
+from typing import TYPE_CHECKING, ClassVar
 
 from agent.decision.lease import CountedVote, Debt, LeaseRecord, Position, Promotion
 from agent.decision.transaction import Entry
@@ -30,8 +30,12 @@ class Resource(StrEnum):
     ORDER = "order"
 
 
+class _Tagged:
+    __slots__ = ()
+
+
 @dataclass(frozen=True, slots=True)
-class Command:
+class Command(_Tagged):
     """Base of all commands. `epoch` is the epoch it was decided in; an executor refuses it in a newer one."""
 
     resource: ClassVar[Resource]
@@ -43,6 +47,13 @@ class Command:
         if resource is not None:  # `slots=True` creates each class a second time, without these arguments
             cls.resource = resource
             cls.stored_as = stored_as or cls.__name__
+
+
+if TYPE_CHECKING:
+    AnyCommand = Command
+else:
+    AnyCommand = _Tagged
+"""The type of a stored field that holds a command. The codec reads the right subclass only if that type is not a dataclass."""
 
 
 # ------------------------------------------------------------------ the lease

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 
-from agent.decision.command import Command, HookRole
+from agent.decision.command import AnyCommand, HookRole
 from agent.decision.findings import WRONG_ROUTE, Finding, Source, fault
 from agent.decision.group import FenceLayer, GroupSpec
 from agent.decision.lease import HeldLease, LeaseRecord, ObservedLease, Position, Receipt
@@ -334,7 +334,7 @@ class FenceView:
     armed_deadline: Instant | None = None
     watchdog_refusal: str = ""
     """Why the watchdog refused the last deadline, or empty if it accepted it."""
-    paused: bool = field(default=False, metadata={"stored_as": "suspended"})
+    paused: bool = False
     """Whether the watchdog's deadline is paused, so that the agent can be stopped without the service being fenced."""
     kernel_epoch: int | None = None
     """The epoch for which the kernel fence opens the service's port, as read back from the kernel."""
@@ -672,7 +672,7 @@ class Intent:
 class InFlight:
     """A command that an executor is running."""
 
-    command: Command
+    command: AnyCommand
     since: Instant
 
 
@@ -680,7 +680,7 @@ class InFlight:
 class Outcome:
     """The result of the last command of one type. `failures` counts consecutive failures."""
 
-    command: Command
+    command: AnyCommand
     ok: bool
     ended_at: Instant
     sentence: str = ""

@@ -5,17 +5,18 @@ The record contains the job's steps, so any agent can tell which node must run n
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Annotated
 
+from msgspec import Meta
+
 from agent.reporting.job_status import JobEvent, JobOutcome
 
-JobId = Annotated[str, re.compile(r"[0-9a-f]{8,32}")]
+JobId = Annotated[str, Meta(pattern=r"^[0-9a-f]{8,32}\Z")]
 """Restricted, because it becomes part of the names of files, and of directories that are deleted."""
-KeySegment = Annotated[str, re.compile(r"[a-z0-9_-]*")]
+KeySegment = Annotated[str, Meta(pattern=r"^[a-z0-9_-]*\Z")]
 """Restricted, because it becomes part of a key, and so of a request to the coordinator."""
 
 

@@ -26,6 +26,7 @@ PURE = frozenset(
             "itertools",
             "json",
             "math",
+            "msgspec",
             "operator",
             "re",
             "statistics",
@@ -36,7 +37,7 @@ PURE = frozenset(
         ),
     }
 )
-"""The parts of the standard library that use no files, network, clock, randomness or threads."""
+"""The libraries that use no files, network, clock, randomness or threads."""
 STDLIB = frozenset(sys.stdlib_module_names)
 
 

@@ -12,13 +12,14 @@ import re
 from collections import deque
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 import agent
-from agent.decision.command import Command
+from agent.decision.command import AnyCommand
 from agent.decision.decide import Decision
 from agent.decision.memory import Memory
 from agent.decision.view import View
-from agent.toolkit.codec import CodecError, dumps, loads, loads_strictly
+from agent.toolkit.codec import CodecError, dumps, loads, loads_strictly, to_json
 from agent.toolkit.errors import UsageError
 from agent.toolkit.files import StorageError, make_private_dir, replace_file
 from agent.toolkit.instant import Instant
@@ -49,7 +50,7 @@ class DecisionRecord:
     view: View
     rule: str
     sentence: str
-    commands: tuple[Command, ...] = ()
+    commands: tuple[AnyCommand, ...] = ()
     version: str = ""
     situation: str = ""
     rules: tuple[str, ...] = ()
@@ -60,6 +61,22 @@ def rule_names(decision: Decision) -> tuple[str, ...]:
     return tuple(rule.name for rule in decision.rules)
 
 
+def encode_record(record: DecisionRecord) -> bytes:
+    return dumps(_rename_fence(to_json(record), "paused", "suspended"), indent=1)
+
+
+def decode_record(content: bytes) -> DecisionRecord:
+    """Raises `CodecError`."""
+    return loads_strictly(DecisionRecord, dumps(_rename_fence(loads(dict[str, object], content), "suspended", "paused")))
+
+
+def _rename_fence(raw: Any, old: str, new: str) -> Any:
+    """`FenceView.paused` is stored under its earlier name."""
+    with contextlib.suppress(KeyError, TypeError, AttributeError):
+        raw["view"]["fences"][new] = raw["view"]["fences"].pop(old)
+    return raw
+
+
 def load_record(path: Path) -> DecisionRecord:
     """Load a record from a file. Raises `UsageError`, with one line that locates the error, if this version cannot read it."""
     content = b""
@@ -68,7 +85,7 @@ def load_record(path: Path) -> DecisionRecord:
             content = file.read(MAX_BYTES + 1)
         if len(content) > MAX_BYTES:
             raise CodecError(f"the file is larger than {size_text(MAX_BYTES)}")
-        return loads_strictly(DecisionRecord, content)
+        return decode_record(content)
     except OSError as error:
         raise UsageError(f"{path}: {error.strerror or error}") from error
     except CodecError as error:
@@ -146,7 +163,7 @@ class RecordRing:
         return True
 
     def _write(self, record: DecisionRecord, ticket: Ticket) -> None:
-        content = dumps(record, indent=1)
+        content = encode_record(record)
         ticket.claim()
         number = int(self._files[-1].name[:8]) + 1 if self._files else 1
         path = self._directory / f"{number:08d}-{record.view.group.name}.json"

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-import re
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Annotated
+
+from msgspec import Meta
 
 from actions.base import ActionError
 from actions.disk_space import OutOfSpace, require_space
@@ -52,7 +53,7 @@ class Results:
     repo: int | None = None
     backup: str = ""
     size_bytes: int | None = None
-    restore_point: Annotated[str, re.compile(r"[a-z0-9-]*")] = ""
+    restore_point: Annotated[str, Meta(pattern=r"^[a-z0-9-]*\Z")] = ""
     system_identifier: str = ""
     databases: int | None = None
     rto_s: float | None = None

@@ -1,15 +1,14 @@
 import json
-import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from enum import Enum, IntEnum, StrEnum
-from typing import Annotated, ClassVar
+from enum import IntEnum, StrEnum
+from typing import ClassVar
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.decision.view import FenceView
+from agent.jobs.record import JobId
 from agent.toolkit.codec import CodecError, dumps, from_json, loads, loads_strictly, to_json
 
 
@@ -22,18 +21,18 @@ class Size(IntEnum):
     SMALL = 1
 
 
-class Answer(Enum):
-    YES = True
-
-
 @dataclass(frozen=True, slots=True)
 class Point:
     x: int
     y: float = 0.5
 
 
+class AnyShape:
+    __slots__ = ()
+
+
 @dataclass(frozen=True, slots=True)
-class Shape:
+class Shape(AnyShape):
     sides: ClassVar[int] = 0
     name: str
 
@@ -56,7 +55,6 @@ class Everything:
     raw: bytes
     colour: Colour
     size: Size
-    answer: Answer
     maybe: Point | None
     either: int | str
     points: tuple[Point, ...]
@@ -65,9 +63,8 @@ class Everything:
     colours: frozenset[Colour]
     by_name: Mapping[str, Point]
     by_colour: Mapping[Colour, int]
-    by_number: Mapping[int, str]
-    shape: Shape
-    shapes: tuple[Shape, ...]
+    shape: AnyShape
+    shapes: tuple[AnyShape, ...]
     extra: dict[str, int] = field(default_factory=dict)
 
 
@@ -80,11 +77,10 @@ shapes = st.one_of(
 everything = st.builds(
     Everything,
     flag=st.booleans(),
-    text=st.text(),
+    text=st.text() | st.just("/srv/caf\udce9"),
     raw=st.binary(),
     colour=st.sampled_from(Colour),
     size=st.sampled_from(Size),
-    answer=st.sampled_from(Answer),
     maybe=st.none() | points,
     either=st.integers() | st.text(),
     points=st.lists(points, max_size=3).map(tuple),
@@ -93,7 +89,6 @@ everything = st.builds(
     colours=st.frozensets(st.sampled_from(Colour)),
     by_name=st.dictionaries(st.text(), points, max_size=3),
     by_colour=st.dictionaries(st.sampled_from(Colour), st.integers()),
-    by_number=st.dictionaries(st.integers(), st.text(), max_size=3),
     shape=shapes,
     shapes=st.lists(shapes, max_size=3).map(tuple),
     extra=st.dictionaries(st.text(), st.integers(), max_size=2),
@@ -116,7 +111,7 @@ def test_class_name_is_stored_only_for_a_derived_dataclass() -> None:
 def test_derived_class_is_decoded_only_as_itself_or_one_of_its_bases() -> None:
     ring = {"class": "Hoop", "name": "r", "centre": {"x": 1}, "width": None}
     assert from_json(Circle, ring) == from_json(Shape, ring) == from_json(Ring, ring) == Ring("r", Point(1))
-    with pytest.raises(CodecError, match=r"\$\.class: 'Circle' is not a subclass of Ring"):
+    with pytest.raises(CodecError, match=r"'Circle' is not a subclass of Ring"):
         from_json(Ring, {"class": "Circle", "name": "c", "centre": {"x": 1}})
 
 
@@ -127,36 +122,34 @@ def test_missing_field_gets_its_default() -> None:
 @pytest.mark.parametrize(
     ("kind", "raw", "message"),
     [
-        (int, "1", "$: '1' is not an integer"),
-        (int, True, "$: True is not an integer"),
-        (int, 1.0, "$: 1.0 is not an integer"),
-        (bool, 1, "$: 1 is not true or false"),
-        (str, 1, "$: 1 is not a string"),
-        (float, "1", "$: '1' is not a number"),
-        (float, True, "$: True is not a number"),
-        (float, 10**400, "is not a number"),
-        (float, float("nan"), "$: nan is not a number"),
-        (bytes, "!", "$: '!' is not base64"),
-        (bytes, 7, "$: 7 is not base64"),
-        (Colour, "green", "$: 'green' is not one of red, blue"),
-        (Size, True, "$: True is not one of 1"),
-        (Point, [], "$: [] is not a valid Point"),
-        (Point, {"y": 1}, "$.x: Point requires this field"),
-        (Circle, {"name": "c", "centre": {"x": 1}}, "$.class: None is not a subclass of Circle"),
-        (Circle, {"class": "Circle", "name": "c", "centre": {"x": "1"}}, "$.centre.x: '1' is not an integer"),
-        (Shape, {"class": "Square", "name": "s"}, "$.class: 'Square' is not a subclass of Shape"),
-        (Shape, {"class": [], "name": "s"}, "$.class: [] is not a subclass of Shape"),
-        (tuple[int, ...], {}, "$: {} is not a list"),
-        (tuple[int, ...], [1, "2"], "$[1]: '2' is not an integer"),
-        (tuple[int, str], [1], "$: [1] is not a list of 2"),
-        (Mapping[str, int], {"a": "b"}, "$.a: 'b' is not an integer"),
-        (Mapping[int, int], {"a": 1}, "$.a (key): 'a' is not an integer"),
-        (Mapping[str, int], 7, "$: 7 is not a list"),
-        (int | None, "x", "$: 'x' is not an integer"),
-        (int | float, 1, "$: matches several types"),
-        (str, 10**100, "0\u2026 is not"),
-        (Annotated[str, re.compile("[a-z]+")], "a\n", "$: 'a\\n' does not match [a-z]+"),
-        (type(None), 0, "$: 0 is not null"),
+        (int, "1", "Expected `int`, got `str`"),
+        (int, True, "Expected `int`, got `bool`"),
+        (int, 1.0, "Expected `int`, got `float`"),
+        (bool, 1, "Expected `bool`, got `int`"),
+        (str, 1, "Expected `str`, got `int`"),
+        (float, "1", "Expected `float`, got `str`"),
+        (float, True, "Expected `float`, got `bool`"),
+        (float, 10**400, "Number out of range"),
+        (bytes, "!", "Invalid base64"),
+        (bytes, 7, "Expected `bytes`, got `int`"),
+        (Colour, "green", "Invalid enum value 'green'"),
+        (Colour, "\udc80", "surrogates not allowed"),
+        (Size, True, "Expected `int`, got `bool`"),
+        (Point, [], "Expected `object`, got `array`"),
+        (Point, {"y": 1}, "missing required field `x`"),
+        (Circle, {"name": "c", "centre": {"x": 1}}, "None is not a subclass of Circle"),
+        (Circle, {"class": "Circle", "name": "c", "centre": {"x": "1"}}, "Expected `int`, got `str` - at `$.centre.x`"),
+        (Shape, {"class": "Square", "name": "s"}, "'Square' is not a subclass of Shape"),
+        (tuple[AnyShape, ...], [{"class": [], "name": "s"}], "[] is not a subclass of Shape - at `$[0]`"),
+        (tuple[int, ...], {}, "Expected `array`, got `object`"),
+        (tuple[int, ...], [1, "2"], "Expected `int`, got `str` - at `$[1]`"),
+        (tuple[int, str], [1], "Expected `array` of length 2"),
+        (Mapping[str, int], {"a": "b"}, "Expected `int`, got `str` - at `$[...]`"),
+        (Mapping[str, int], 7, "Expected `object`, got `int`"),
+        (int | None, "x", "Expected `int | null`, got `str`"),
+        (JobId, "0123abcd\n", "Expected `str` matching regex"),
+        (JobId, "../0123abcd", "Expected `str` matching regex"),
+        (type(None), 0, "Expected `null`, got `int`"),
     ],
     ids=str,
 )
@@ -166,7 +159,7 @@ def test_value_of_the_wrong_type_is_refused_with_its_path(kind: type[object], ra
     assert message in str(error.value)
 
 
-@pytest.mark.parametrize("text", [b"", b"{", b"\xff", b"[" * 100_000], ids=["empty", "torn", "binary", "deep"])
+@pytest.mark.parametrize("text", [b"", b"{", b"\xff", b"[" * 100_000, b'{"x": 1, "y": NaN}', b'{"x": 1, "y": 1e999}'], ids=range(6))
 def test_invalid_json_is_refused(text: bytes) -> None:
     with pytest.raises(CodecError, match="invalid JSON"):
         loads(Point, text)
@@ -177,16 +170,10 @@ def test_plain_json_that_was_read_can_be_written_again() -> None:
     assert to_json(from_json(Mapping[str, object], raw)) == raw
 
 
-@pytest.mark.parametrize("value", [float("nan"), float("inf"), {1, 2}, object(), Point])
+@pytest.mark.parametrize("value", [float("nan"), float("inf"), object(), Point])
 def test_value_without_a_json_representation_is_not_encoded(value: object) -> None:
     with pytest.raises(CodecError):
         to_json(value)
-
-
-@pytest.mark.parametrize("kind", [complex, list[int], set[int]])
-def test_unsupported_type_is_not_decoded(kind: type[object]) -> None:
-    with pytest.raises(CodecError, match="not a supported type"):
-        from_json(kind, [])
 
 
 def test_output_is_compact_unless_an_indent_is_given() -> None:
@@ -203,10 +190,3 @@ def test_unknown_key_is_ignored_unless_the_reading_is_strict(key: str) -> None:
     with pytest.raises(CodecError) as error:
         loads_strictly(kind, text)
     assert str(error.value) == f"$.line[1].{key}: unknown key"
-
-
-def test_renamed_field_is_stored_under_its_old_name():
-    released = {"available": [], "suspended": True}
-    fences = from_json(FenceView, released)
-    assert (fences.paused, fences.is_suspended) == (True, False)
-    assert to_json(fences).items() >= released.items()

@@ -14,7 +14,7 @@ from agent.decision.lease import Terms
 from agent.decision.memory import Memory
 from agent.decision.view import CoordinationView, FenceView, LeaseView, ServiceState, ServiceView, View
 from agent.group.disk import decision_record as record_module
-from agent.group.disk.decision_record import DecisionRecord, RecordRing, load_record
+from agent.group.disk.decision_record import DecisionRecord, RecordRing, decode_record, encode_record, load_record
 from agent.toolkit.codec import CodecError, dumps, from_json, loads, to_json
 from agent.toolkit.errors import UsageError
 from agent.toolkit.instant import Instant
@@ -57,6 +57,7 @@ RECORD = DecisionRecord(
 finite_floats = st.floats(allow_nan=False, allow_infinity=False)
 st.register_type_strategy(float, finite_floats)
 any_command = st.sampled_from(COMMANDS).flatmap(st.from_type)
+st.register_type_strategy(command.AnyCommand, any_command)
 
 
 @pytest.mark.parametrize("kind", COMMANDS, ids=lambda kind: kind.__name__)
@@ -96,7 +97,7 @@ def test_record_without_a_newer_field_is_still_readable() -> None:
 def test_invalid_field_is_reported_with_its_path() -> None:
     raw = json.loads(dumps(RECORD))
     raw["view"]["group"]["members"]["b"]["priority"] = "high"
-    with pytest.raises(CodecError, match=r"\$\.view\.group\.members\.b\.priority: 'high' is not an integer"):
+    with pytest.raises(CodecError, match=r"Expected `int`, got `str` - at `\$\.view\.group\.members\[\.\.\.\]\.priority`"):
         from_json(DecisionRecord, raw)
 
 
@@ -165,10 +166,17 @@ async def test_full_disk_or_unencodable_value_loses_only_that_record(tmp_path: P
     assert [load_record(file) for file in (tmp_path / "records").iterdir()] == [RECORD]
 
 
-@pytest.mark.parametrize(("content", "message"), [(b"{", "invalid JSON"), (b'{"now": 1}', r"\$\.wall_s"), (None, "No such file")])
+@pytest.mark.parametrize(("content", "message"), [(b"{", "invalid JSON"), (b'{"now": 1}', r"\$\.now"), (None, "No such file")])
 def test_loading_an_invalid_record_file_raises_a_usage_error(tmp_path: Path, content: bytes | None, message: str) -> None:
     path = tmp_path / "record.json"
     if content is not None:
         path.write_bytes(content)
     with pytest.raises(UsageError, match=message):
         load_record(path)
+
+
+def test_paused_fence_is_stored_under_its_released_name() -> None:
+    record = replace(RECORD, view=replace(VIEW, fences=FenceView(frozenset(), paused=True)))
+    fences = json.loads(encode_record(record))["view"]["fences"]
+    assert (fences["suspended"], "paused" in fences) == (True, False)
+    assert decode_record(encode_record(record)) == record

@@ -27,7 +27,7 @@ from agent.policies.alert_message import AlertMessage
 from agent.reporting.events import EventLog
 from agent.reporting.explanation import Explanation, build_explanation
 from agent.reporting.metrics import CheckKey, Metrics
-from agent.reporting.status import GateStatus, GroupStatus, HaStatus, RemediationStatus, SilenceStatus, StatusDocument
+from agent.reporting.status import GateStatus, GroupStatus, HaStatus, RemediationsStatus, RemediationStatus, SilenceStatus, StatusDocument
 from agent.reporting.usable_roles import UsableRoles
 from agent.toolkit.errors import QuorateError
 from agent.web.access import Access
@@ -64,6 +64,20 @@ class FakeSilences:
         self._by_check = {check: silence for check, silence in self._by_check.items() if check not in checks}
 
 
+class FakeRemediations:
+    """The remediations of a FakeAgent. Their `status` is not the agent's method of that name."""
+
+    def __init__(self, agent: FakeAgent) -> None:
+        self._agent = agent
+
+    @property
+    def status(self) -> RemediationsStatus | None:
+        return self._agent.document.remediations
+
+    def __getattr__(self, name: str) -> object:
+        return getattr(self._agent, name)
+
+
 @dataclass
 class FakeAgent:
     """A stand-in for the agent behind the HTTP API. It returns the values in its fields, and records the requests that it gets."""
@@ -94,7 +108,7 @@ class FakeAgent:
 
     @property
     def sources(self) -> Sources:
-        return Sources(self, self, self, self.silences, Heartbeats(ManualClock()), "pg-main")
+        return Sources(self, self, FakeRemediations(self), self.silences, Heartbeats(ManualClock()), "pg-main")
 
     def status(self) -> StatusDocument:
         return self.document

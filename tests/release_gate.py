@@ -45,7 +45,9 @@ INTEGRATION_FILES = """
     monitoring/test_pages_arrive monitoring/test_advice agent/test_unwanted_requests agent/test_secret_masking agent/test_process_access
     web/test_agrees_with_commands web/test_dialog"""
 INSTALLATIONS = {
-    "debian": "test_debian_hosts.py::test_three_hosts_are_installed_upgraded_and_rebooted",
+    "debian": "test_debian_hosts.py::test_three_hosts_are_installed_upgraded_and_rebooted[Debian 13]",
+    "debian-upgrade": "test_debian_hosts.py::test_the_last_release_is_upgraded_under_load_and_then_rebooted",
+    "debian-python": "test_debian_hosts.py::test_the_packages_python_uses_the_hosts_authorities_and_names_and_loads_plugins[Debian 13]",
     "compose": "test_compose_group.py::test_writes_resume_without_a_command",
 }
 SIMULATIONS = {

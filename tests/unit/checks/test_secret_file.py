@@ -8,7 +8,7 @@ from checks.secret_file import at_most_one, secret_of
 
 
 @pytest.mark.parametrize(
-    ("content", "message"), [(None, "No such file"), (b"", "is empty"), (b"\nhunter2\n", "is empty"), (b"\xff\xfe", "invalid UTF-8")]
+    ("content", "message"), [(None, "No such file"), (b"", "is empty"), (b"\nhunter2\n", "is empty"), (b"\xff\xff", "invalid UTF-8")]
 )
 def test_unreadable_secret_file_is_a_local_failure_that_names_the_option(tmp_path: Path, content: bytes | None, message: str) -> None:
     if content is not None:

@@ -56,7 +56,7 @@ def test_recorded_position_does_not_apply_to_a_replaced_file(config: Path, tmp_p
     copy.rename(file)
     assert last_position(config, tmp_path) is None
     record_position(config, tmp_path, 4, 10, 0)
-    assert json.loads((tmp_path / POSITIONS_FILE).read_text()) == [[file.stat().st_ino, 100, 4, 10]], (
+    assert json.loads((tmp_path / POSITIONS_FILE).read_text()) == [[file.stat().st_ino, 100, 4, 10, False]], (
         "the positions of the replaced file are discarded"
     )
 

@@ -81,7 +81,7 @@ def test_missing_binary_or_oversized_tokens_file_is_rejected(tmp_path: Path) -> 
     with pytest.raises(ConfigurationError, match="No such file"):
         load_tokens(tmp_path / "nowhere.yaml")
     binary = write(tmp_path, "")
-    binary.write_bytes(b"\xff\xfe")
+    binary.write_bytes(b"\xff\xff")
     with pytest.raises(ConfigurationError, match="invalid UTF-8"):
         load_tokens(binary)
     binary.write_bytes(b"#" * (2 << 20))

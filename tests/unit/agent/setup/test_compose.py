@@ -14,6 +14,7 @@ from agent.setup.compose.catalogue import draft_checks
 from agent.setup.compose.interpolation import interpolate
 from agent.setup.compose.project import read_project
 from agent.toolkit.errors import ConfigurationError
+from tests.plugins.left_out import does_not_apply
 
 STACK = Path(__file__).parents[3] / "lab/installation/containers/stack/compose.yaml"
 pytestmark = pytest.mark.usefixtures("compose")
@@ -239,13 +240,24 @@ def test_each_file_system_of_a_database_is_checked(tmp_path: Path) -> None:
         "cache": {"image": "redis", "volumes": ["cache:/data"], "restart": "no", "ports": [6379]},
         "orders": {"image": "mysql", "volumes": ["nfs:/var/lib/mysql"]},
         "documents": {"image": "mongo", "volumes": ["./documents:/data/db"]},
-        "model": {"provider": {"type": "model"}},
     }
     checks = checks_of(tmp_path, services, {}, {"data": {}, "cache": {}, "nfs": {"driver_opts": {"type": "nfs"}}})
     paths = {name: check["path"] for name, check in checks.items() if check["type"] == "storage"}
     assert paths == {"docker-disk": "/var/lib/quorate", "orders-disk": "/mnt/orders", "documents-disk": "/mnt/documents"}
     volumes = yaml.safe_load((tmp_path / "compose.override.yaml").read_text())["services"]["quorate"]["volumes"]
     assert volumes[-2:] == ["./documents:/mnt/documents:ro", "nfs:/mnt/orders:ro"]
+
+
+def test_service_that_a_provider_runs_is_not_monitored(tmp_path, capsys):
+    services = {"cache": {"image": "redis", "restart": "always"}, "model": {"provider": {"type": "model"}}}
+    try:
+        checks = checks_of(tmp_path, services, {})
+    except ConfigurationError as error:
+        if "property provider is not allowed" not in str(error):
+            raise
+        does_not_apply("this version of Compose has no providers")
+    assert [name for name in checks if "model" in name] == []
+    assert "because a provider runs it" in " ".join("".join(capsys.readouterr()).split())
 
 
 def test_socket_is_mounted_only_on_request_or_for_a_service_without_another_check(tmp_path: Path, capsys: pytest.CaptureFixture) -> None:

@@ -6,9 +6,11 @@ import contextlib
 import itertools
 import os
 import re
+import signal
 import subprocess
 import sys
 from collections.abc import AsyncIterator, Iterator, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any
 from urllib.parse import unquote_plus
@@ -290,6 +292,15 @@ def test_every_secret_key_gets_a_marker(tmp_path: Path) -> None:
     assert expected - set(keys_in_use([configurations, instances])) == set()
 
 
+def has_logged_a_reply(supervisor, name, log):
+    """An agent logs only the first failure of its coordinator. On a busy machine that can be a timeout, so it is then restarted."""
+    text = log.read_text() if log.exists() else ""
+    latest = text.rpartition("agent.started")[2]
+    if "********" not in text and "no response within" in latest and "agent.stopped" not in latest:
+        supervisor.send_signal(name, signal.SIGTERM)
+    return "********" in text
+
+
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 @pytest.mark.smoke
@@ -315,6 +326,7 @@ async def test_no_secret_reaches_an_output_or_a_stored_file(tmp_path: Path, monk
             command = [sys.executable, "-m", "agent", "agent", "--config", str(file), "--node", "a"]
             group.supervisor.start(Program(name, command, folder / f"{name}.log"))
             agents[file] = tree["nodes"]["a"]["api"]
+            await eventually_async(partial(has_logged_a_reply, group.supervisor, name, folder / f"{name}.log"))
         for key in ("redis-file", "plugin"):  # a rotation
             Path(sections["checks"][key].get("password_file") or sections["checks"][key]["token_file"]).write_text(plant.secret())
         await make_redis_repeat_the_replication_password(group)

@@ -30,7 +30,7 @@ UNUSED = (
     *("conda-meta", "etc", "include", "*-conda-linux-gnu", "ssl/*", "share/info", "share/man", "share/python_compiler_compat"),
     *("lib/*.a", "lib/*.sh", "lib/cmake", "lib/pkgconfig", "lib/sqlite*", "lib/tdbc*", "lib/thread*", "lib/*tcl*", "lib/tk*", "lib/libtk*"),
     *(f"lib/python{PYTHON}/{name}" for name in ("config-*", "idlelib", "tkinter", "turtle*", "lib-dynload/_t[ek]*", "**/__pycache__")),
-    *("share/zoneinfo", "CACHEDIR.TAG", "lib/*/site-packages/bin", "lib/*/site-packages/.lock"),
+    *("share/zoneinfo", "*/terminfo", "share/tabset", "CACHEDIR.TAG", "lib/*/site-packages/bin", "lib/*/site-packages/.lock"),
 )
 """What only a compiler or a desktop needs, and what the host has."""
 HOST_FILES = {

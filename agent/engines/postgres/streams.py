@@ -1,7 +1,7 @@
 """Map replication connections to members by their application name. Only a member's acknowledgement counts.
 
 A member's name is stored in no file of its data directory (actions/postgres/instance.py), so a copy of that data is never mistaken for the
-member, whoever starts it.
+member, regardless of who starts it.
 """
 
 from __future__ import annotations
